@@ -4,7 +4,7 @@ from tests.mutants.mutant import Mutant
 
 BACKUP = "tests/operations/backups/decisions/test_backup_choice.py::"
 TIMELINE = "tests/operations/backups/decisions/test_timeline_choice.py::"
-USABLE = "tests/member/server/pgbackrest/decisions/test_usable.py::"
+USABLE = "tests/postgres/pgbackrest/decisions/test_usable.py::"
 OWNER = "tests/operations/backups/decisions/test_ownership.py::"
 RESTORED = "tests/operations/backups/restore/test_restore_archive.py::"
 ROUTE = "tests/operations/backups/decisions/test_route.py::"
@@ -32,7 +32,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="restore from a backup after the fork",
-        file="member/server/pgbackrest/decisions/lineage.py",
+        file="postgres/pgbackrest/decisions/lineage.py",
         old="lsn <= fork for",
         new="True for",
         why="The backup has changes that the chosen timeline has abandoned.",
@@ -78,7 +78,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     # The usable backups, and their expiry
     Mutant(
         name="backup with damaged pages is usable",
-        file="member/server/pgbackrest/decisions/usable.py",
+        file="postgres/pgbackrest/decisions/usable.py",
         old='DAMAGED if backup.has_damaged_pages else ""',
         new='""',
         why="Damaged backups expire the last clean one.",
@@ -87,7 +87,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="backup of another history is usable",
-        file="member/server/pgbackrest/decisions/usable.py",
+        file="postgres/pgbackrest/decisions/usable.py",
         old="if backup.end_lsn is None or not lineage.contains(backup.timeline, backup.end_lsn):",
         new="if False:",
         why="A copy's backups count as the cluster's.",
@@ -96,7 +96,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="backup without its full backup is usable",
-        file="member/server/pgbackrest/decisions/usable.py",
+        file="postgres/pgbackrest/decisions/usable.py",
         old="for label in backup.needed_labels)",
         new="for label in [backup.stored.label])",
         why="No alert fires, although nothing can be restored.",
@@ -105,7 +105,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="gap after a backup is overlooked",
-        file="member/server/pgbackrest/decisions/usable.py",
+        file="postgres/pgbackrest/decisions/usable.py",
         old="missing < own.archived_below or ",
         new="",
         why="The commits after dropped WAL are lost without an alert.",
@@ -114,7 +114,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="missing history file is overlooked",
-        file="member/server/pgbackrest/decisions/usable.py",
+        file="postgres/pgbackrest/decisions/usable.py",
         old="if name not in names",
         new="if False",
         why="A restore ends at the last failover, without an error.",
@@ -123,7 +123,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="promoted copy is overlooked",
-        file="member/server/pgbackrest/decisions/usable.py",
+        file="postgres/pgbackrest/decisions/usable.py",
         old="if not is_stub(text)]",
         new="if False]",
         why="A restore follows the copy's timeline.",
@@ -242,7 +242,7 @@ BACKUP_MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         name="stanza belongs to its first cluster",
-        file="member/server/pgbackrest/decisions/stanzas.py",
+        file="postgres/pgbackrest/decisions/stanzas.py",
         old="max(self.clusters",
         new="min(self.clusters",
         why="A cluster backs up into another cluster's stanza.",

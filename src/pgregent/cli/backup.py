@@ -9,8 +9,6 @@ from pgregent.cli.options import format_option, print_json, print_table
 from pgregent.cli.target import target_options
 from pgregent.common.messages.json_format import write_answer
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.pgbackrest.decisions import usable
-from pgregent.member.server.pgbackrest.decisions.stanzas import StoredBackup
 from pgregent.operations.backups.messages import (
     TAKE_BACKUP,
     BackupJob,
@@ -24,6 +22,8 @@ from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.jobs.follower import Follower
 from pgregent.operations.jobs.messages import JobState
+from pgregent.postgres.pgbackrest.decisions import usable
+from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
 
 _COLUMNS = ("Backup", "Type", "Finished", "TL", "Database size", "Note")
 

@@ -1,4 +1,5 @@
 """PostgreSQL as a library: connections, queries, programs and file formats.
 
-It knows no member. `member/server` runs a member's server with it.
+It knows no member: `instance.py` has all that it knows of a server. `member/server` runs a member's
+server with it.
 """

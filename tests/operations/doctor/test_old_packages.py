@@ -6,8 +6,8 @@ import pytest
 
 from pgregent.core.errors import Refused
 from pgregent.member.config.load import Loaded
-from pgregent.member.server.datadir import debian_clusters
 from pgregent.operations.doctor import gather
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.setup.hosts.proxy_choice import what_is_open
 from tests.member.agent import parts
 from tests.operations.doctor.checks.clusters import found, healthy, with_facts

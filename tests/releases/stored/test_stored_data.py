@@ -40,8 +40,6 @@ from pgregent.member.server.archive import admission, saved_state
 from pgregent.member.server.conf import access_files, manual_edits, saved_passwords
 from pgregent.member.server.datadir import buffercache, clone, dynamic_copy, roles, swap
 from pgregent.member.server.datadir.repair import directory as repair
-from pgregent.member.server.pgbackrest import mounts
-from pgregent.member.server.pgbackrest.output import parse_info
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.member.server.saved import incidents, slot_files
 from pgregent.member.server.server_config import ServerConfig
@@ -61,6 +59,8 @@ from pgregent.operations.standby_cluster.replacement import notices
 from pgregent.operations.upgrade.steps import directories
 from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.pgbackrest import mounts
+from pgregent.postgres.pgbackrest.output import parse_info
 from pgregent.setup.conversion import own_files
 from pgregent.setup.hosts import (
     authority,

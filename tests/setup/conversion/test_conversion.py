@@ -15,7 +15,7 @@ from click.testing import CliRunner
 from pgregent.cli.main import main
 from pgregent.common.utilities.atomic_files import make_dir
 from pgregent.core.errors import Refused
-from pgregent.member.server.datadir import debian_clusters
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.needs.this_host import lacks_for_copy
 from pgregent.setup.adoption.decisions.release import _released
 from pgregent.setup.adoption.scope import Scope, load_member_config, open_scope

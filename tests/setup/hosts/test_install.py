@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.member.server.storage import mounts
+from pgregent.postgres.system import mounts
 from pgregent.setup.hosts import agent_start, certificates, keepalived, system_files
 from tests.rigs.api.statuses import status_json
 from tests.setup.hosts.init_helpers import FOURTH, HOSTS, edit, share

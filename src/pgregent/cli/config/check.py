@@ -26,6 +26,7 @@ from pgregent.member.server.conf import first_hba, hosts_file, logging_collector
 from pgregent.member.server.datadir import preflight
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.conf import validation
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.installation import postgres_version
 
@@ -78,7 +79,7 @@ def check_file(
             messages = asyncio.run(
                 preflight.collect_errors(server, on_member_host=on_its_host, is_new=is_new)
             )
-            unknown = asyncio.run(preflight.unknown_parameters(server))
+            unknown = asyncio.run(validation.unknown_parameters(server))
             with suppress(Refused):  # The file may be for another host.
                 major = postgres_version(server.bin_dir).major
             warnings += (

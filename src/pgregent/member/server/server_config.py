@@ -20,7 +20,6 @@ from pgregent.member.server.settings import (
     SubscriptionSettings,
     TimeLimits,
 )
-from pgregent.member.server.settings import LogicalSlotConfig as LogicalSlotConfig  # noqa: PLC0414
 from pgregent.postgres.conf import wal_sizes
 from pgregent.postgres.conf.setting_lines import Value
 from pgregent.postgres.connections.sql import Connection, Credentials, Server, session
@@ -74,8 +73,6 @@ DEFAULT_PARAMETERS: Mapping[str, Value] = {
     "log_line_prefix": "%m [%p] %q%u@%d ",
 }
 
-ARCHIVE_SLOT = "pgregent_archive"
-"""The physical slot that retains WAL until it is archived."""
 COPY_PREFIX = "pgregent_for_"
 """Begins the name of a standby's copy of a member's slot; see `copy_name`."""
 
@@ -198,22 +195,6 @@ class ServerConfig(Instance, Reloadable):
     def with_replica_methods(self, methods: tuple[ReplicaMethod, ...]) -> ServerConfig:
         """Return a copy that clones with these methods, or without any with pg_basebackup."""
         return replace(self, cloning=replace(self.cloning, replica_methods=methods))
-
-    @property
-    def logical_slots(self) -> Mapping[str, LogicalSlotConfig]:
-        return self.slots.logical_slots
-
-    @property
-    def physical_slots(self) -> frozenset[str]:
-        return self.slots.physical_slots
-
-    @property
-    def replica_methods(self) -> tuple[ReplicaMethod, ...]:
-        return self.cloning.replica_methods
-
-    @property
-    def is_synchronous(self) -> bool:
-        return self.subscriptions.is_synchronous
 
     def segment_size(self) -> int:
         """Return the size of the data's WAL segments or, if that is unknown, a new cluster's."""

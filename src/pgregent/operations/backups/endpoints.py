@@ -8,7 +8,6 @@ from aiohttp import web
 from pgregent.common.ports.keyring import Key
 from pgregent.core.errors import Unavailable
 from pgregent.member.api.signed.route import Served, signed_route
-from pgregent.member.server.pgbackrest.decisions.stanzas import StoredBackup
 from pgregent.operations.backups.messages import (
     TAKE_BACKUP,
     ArchiveForTest,
@@ -27,6 +26,7 @@ from pgregent.operations.backups.messages import (
 from pgregent.operations.backups.service import BackupService
 from pgregent.operations.jobs.messages import JobState
 from pgregent.operations.jobs.table import JobTable, Work
+from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
 
 _TICKETS_KEPT = 100
 

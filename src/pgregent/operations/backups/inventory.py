@@ -5,12 +5,8 @@ from datetime import timedelta
 
 from pgregent.common.utilities.timeline_history import live_timeline
 from pgregent.common.utilities.wal_names import format_lsn
+from pgregent.member.server.archive.own_history import own_history
 from pgregent.member.server.datadir.recovery import Progress
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.usable import LOST, WRONG_HISTORY, flaw_of
-from pgregent.member.server.pgbackrest.programs import scratch_dir
-from pgregent.member.server.pgbackrest.stanza import read_stanza
-from pgregent.member.server.pgbackrest.survey import own_history, whole_contents
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.target import format_time
 from pgregent.operations.backups.messages import BackupList, Span
@@ -19,6 +15,11 @@ from pgregent.operations.backups.restore.archive import Archive
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.wal_search import WalSearch
 from pgregent.operations.backups.results import load_tests
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.usable import LOST, WRONG_HISTORY, flaw_of
+from pgregent.postgres.pgbackrest.programs import scratch_dir
+from pgregent.postgres.pgbackrest.stanza import read_stanza
+from pgregent.postgres.pgbackrest.survey import whole_contents
 from pgregent.postgres.wal.control_file import system_id_of
 from pgregent.postgres.wal.timelines import newest_timeline
 

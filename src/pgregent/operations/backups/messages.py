@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 from pgregent.common.messages import signing
 from pgregent.common.messages.request import Request
-from pgregent.member.server.pgbackrest.decisions.stanzas import StoredBackup
 from pgregent.operations.jobs.messages import JobState
+from pgregent.postgres.pgbackrest.decisions.stanzas import StoredBackup
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,13 +13,14 @@ from typing import Any
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.backup_status import FailedBackup
 from pgregent.member.api.node import Node
+from pgregent.member.server.archive.own_history import own_history
 from pgregent.member.server.datadir.recovery import Progress
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.decisions.stanzas import TYPES, StoredBackup, due_types
-from pgregent.member.server.pgbackrest.decisions.usable import Assessment
-from pgregent.member.server.pgbackrest.survey import Surveyor, own_history
 from pgregent.operations.backups import take
 from pgregent.operations.backups.decisions import backup_plan
+from pgregent.postgres.pgbackrest.decisions.stanzas import TYPES, StoredBackup, due_types
+from pgregent.postgres.pgbackrest.decisions.usable import Assessment
+from pgregent.postgres.pgbackrest.survey import Surveyor
 from pgregent.postgres.system.own_thread import in_own_loop
 
 log = logging.getLogger("pgregent")

@@ -19,11 +19,11 @@ from pgregent.core.types.backup_status import BackupWork
 from pgregent.member.api.node import Node, is_silent
 from pgregent.member.config.sections.backup import BackupSchedule
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.decisions.stanzas import TYPES
-from pgregent.member.server.pgbackrest.stanza import read_own_stanza, uses_pgbackrest
 from pgregent.operations.backups.endpoints import SignedBackup
 from pgregent.operations.backups.messages import BackupTest, VerifyBackup
 from pgregent.operations.backups.service import BackupService
+from pgregent.postgres.pgbackrest.decisions.stanzas import TYPES
+from pgregent.postgres.pgbackrest.stanza import read_own_stanza, uses_pgbackrest
 from pgregent.postgres.system.own_thread import in_own_loop
 
 _CHECK_S = 5.0

@@ -19,8 +19,6 @@ from pgregent.member.api.node import Node, is_silent, primary_record
 from pgregent.member.server.archive.flush import archive_all
 from pgregent.member.server.datadir.recovery import Progress
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.mounts import add_directories, seen_directories
-from pgregent.member.server.pgbackrest.stanza import require_call
 from pgregent.operations.backups.messages import (
     ArchivedWal,
     ArchiveForTest,
@@ -38,6 +36,8 @@ from pgregent.operations.backups.results import add_tests
 from pgregent.operations.backups.runs import BackupRuns
 from pgregent.operations.jobs.messages import JobState
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.mounts import add_directories, seen_directories
+from pgregent.postgres.pgbackrest.stanza import require_call
 from pgregent.postgres.queries.status import observe
 from pgregent.postgres.system.own_thread import in_own_loop
 

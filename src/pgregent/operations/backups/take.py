@@ -18,16 +18,17 @@ from contextlib import suppress
 
 from pgregent.common.utilities import state_files
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.member.server.archive.own_history import own_history
 from pgregent.member.server.datadir.recovery import Progress
-from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza, StoredBackup
-from pgregent.member.server.pgbackrest.decisions.usable import Assessment
-from pgregent.member.server.pgbackrest.mounts import remember_directory, require_new
-from pgregent.member.server.pgbackrest.stanza import read_own_stanza, read_stanza, require_call
-from pgregent.member.server.pgbackrest.survey import Surveyor, own_history
-from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions import backup_plan
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza, StoredBackup
+from pgregent.postgres.pgbackrest.decisions.usable import Assessment
+from pgregent.postgres.pgbackrest.mounts import remember_directory, require_new
+from pgregent.postgres.pgbackrest.stanza import read_own_stanza, read_stanza, require_call
+from pgregent.postgres.pgbackrest.survey import Surveyor
+from pgregent.postgres.queries import archive as archive_queries
 
 _MAX_RETENTION = 9999999
 """pgBackRest accepts no higher count, and recommends this one to keep all backups."""

@@ -10,10 +10,8 @@ from functools import partial
 
 from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.errors import Refused
+from pgregent.member.server.archive.own_history import own_history
 from pgregent.member.server.datadir.recovery import Progress
-from pgregent.member.server.pgbackrest.decisions.usable import is_in_history
-from pgregent.member.server.pgbackrest.stanza import read_own_stanza
-from pgregent.member.server.pgbackrest.survey import own_history
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.messages import BackupTest
 from pgregent.operations.backups.restore import local_copy
@@ -21,6 +19,8 @@ from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.workspace import directory_of_test
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.decisions.usable import is_in_history
+from pgregent.postgres.pgbackrest.stanza import read_own_stanza
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import server_environment
 from pgregent.postgres.programs.progress import family_counters

@@ -19,16 +19,17 @@ from pgregent.core.types.backup_status import (
     RepositoryView,
 )
 from pgregent.member.api.node import Node
+from pgregent.member.server.archive.own_history import own_history
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.decisions.stanzas import TYPES, Stanza
-from pgregent.member.server.pgbackrest.decisions.usable import Assessment, OwnHistory
-from pgregent.member.server.pgbackrest.mounts import remember_directory, require_new
-from pgregent.member.server.pgbackrest.stanza import read_stanza, uses_pgbackrest
-from pgregent.member.server.pgbackrest.survey import TIMEOUT_S, Surveyor, own_history
-from pgregent.member.server.queries.archive import last_archived_time
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.results import load_tests
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.decisions.stanzas import TYPES, Stanza
+from pgregent.postgres.pgbackrest.decisions.usable import Assessment, OwnHistory
+from pgregent.postgres.pgbackrest.mounts import remember_directory, require_new
+from pgregent.postgres.pgbackrest.stanza import read_stanza, uses_pgbackrest
+from pgregent.postgres.pgbackrest.survey import TIMEOUT_S, Surveyor
+from pgregent.postgres.queries.archive import last_archived_time
 from pgregent.postgres.system.own_thread import in_own_loop
 
 FIRST_AFTER_S = 10.0

@@ -22,7 +22,6 @@ from pgregent.member.api.access import Access
 from pgregent.member.config.load import Loaded
 from pgregent.member.config.parameters import parameter_warnings
 from pgregent.member.config.schema import AgentConfig
-from pgregent.member.server.datadir import debian_clusters
 from pgregent.member.server.datadir.matching_programs import major_of
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.comparison.decisions.setup import Setup
@@ -31,6 +30,7 @@ from pgregent.operations.doctor.dcs_health import DcsHealth
 from pgregent.operations.doctor.facts import AccessFacts, CertificateFile, Facts, ServerFacts
 from pgregent.operations.doctor.queries import server_facts
 from pgregent.operations.standby_cluster.decisions.readiness import UpstreamFacts
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.datadir.disk_space import disk_space
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs.installation import installed_version
@@ -234,7 +234,8 @@ def _read_files(
     except Refused as error:
         unchecked.append(Unchecked(what="the installed PostgreSQL", why=str(error)))
     if (major := major_of(server.data_dir)) is not None:
-        facts = replace(facts, purge_risks=tuple(debian_clusters.purge_risks(server, major)))
+        risks = debian_clusters.purge_risks(server, major, custom_conf=server.custom_conf_path)
+        facts = replace(facts, purge_risks=tuple(risks))
     certificates: list[CertificateFile] = []
     parameters: Mapping[str, str] = (
         running.settings if running and running.settings["ssl"] == "on" else {}

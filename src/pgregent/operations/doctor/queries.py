@@ -4,11 +4,12 @@ from collections.abc import Iterable
 from string.templatelib import Template
 from typing import LiteralString
 
-from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX
+from pgregent.member.server.server_config import COPY_PREFIX
 from pgregent.operations.doctor.archive_command import discards_wal
 from pgregent.operations.doctor.facts import HbaLine, ServerFacts, Slot
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.queries.wraparound import oldest_ids
 
 TIMEOUT = 2.0

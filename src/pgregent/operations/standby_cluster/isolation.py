@@ -34,7 +34,6 @@ from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Served, signed_route
 from pgregent.member.server.archive import abandoned_files
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import Rehearsal
 from pgregent.operations.standby_cluster.decisions.rehearsal import (
@@ -46,6 +45,7 @@ from pgregent.operations.standby_cluster.decisions.rehearsal import (
 )
 from pgregent.postgres.conf import auto_conf
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.queries import config as config_queries
 
 FILE = "rehearsal.json"

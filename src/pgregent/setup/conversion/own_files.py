@@ -20,8 +20,8 @@ from pgregent.common.utilities.atomic_files import (
 )
 from pgregent.common.utilities.root_safety import acting_as
 from pgregent.core.codec import decode, encode
-from pgregent.member.server.datadir import debian_clusters
 from pgregent.postgres.conf.auto_conf import strip_auto_conf
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF
 from pgregent.postgres.instance import Directories
 

@@ -21,7 +21,6 @@ from pgregent.member.config.schema import AgentConfig
 from pgregent.member.config.types import HostPort
 from pgregent.member.health.findings import Finding
 from pgregent.member.server.control import unmanaged
-from pgregent.member.server.datadir import debian_clusters
 from pgregent.member.server.server_config import (
     ServerConfig,
     cluster_defaults,
@@ -31,6 +30,7 @@ from pgregent.operations.client.output import listed
 from pgregent.postgres.conf import plain_files
 from pgregent.postgres.conf.plain_files import Setup, Start
 from pgregent.postgres.conf.setting_lines import format_settings, parse_settings
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.needs.model import Needs
@@ -339,7 +339,7 @@ def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iter
     if names := ", ".join(found.catalog.needs.skipped):
         yield change(f"no login to the databases {names}: check their libraries and locales")
     yield from (change(line) for line in found.subscriptions)
-    if server.is_synchronous:
+    if server.subscriptions.is_synchronous:
         yield change("each commit waits for a standby, once there is one")
     yield change(f"PostgreSQL's log moves to {log_file}, unless logging_collector is on")
     yield change("PostgreSQL restarts once, which ends all sessions")

@@ -9,7 +9,7 @@ from pgregent.common.utilities.atomic_files import file_errors, file_mode, remov
 from pgregent.common.utilities.root_safety import acting_as
 from pgregent.member.server.conf import access_files
 from pgregent.member.server.datadir import dynamic_copy
-from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, ServerConfig
+from pgregent.member.server.server_config import COPY_PREFIX, ServerConfig
 from pgregent.postgres.conf.setting_lines import (
     Line,
     Value,
@@ -21,6 +21,7 @@ from pgregent.postgres.datadir import slot_state
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.formats.conf_format import HBA_CONF, IDENT_CONF
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.system.postmaster import PID_FILE_COPY
 from pgregent.postgres.wal.timelines import remove_trailing_stubs
 from pgregent.setup.adoption import patroni_files

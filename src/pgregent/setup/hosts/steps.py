@@ -14,8 +14,8 @@ from pgregent.common.utilities.tcp_ports import bind_error
 from pgregent.core.errors import Refused
 from pgregent.member.config.load import load_config
 from pgregent.member.config.schema import AgentConfig
-from pgregent.member.server.pgbackrest.mounts import missing_mount
 from pgregent.member.server.process import upgraded_bin_dir
+from pgregent.postgres.pgbackrest.mounts import missing_mount
 from pgregent.postgres.programs.installation import postgres_version
 from pgregent.setup.hosts import (
     agent_start,

@@ -8,9 +8,9 @@ from pgregent.common.messages.configuration import ReloadFile
 from pgregent.common.utilities.superuser_sessions import SET_STATEMENTS
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
-from pgregent.member.server.pgbackrest import calls as pgbackrest
-from pgregent.member.server.pgbackrest.output import parse_info
-from pgregent.member.server.pgbackrest.stanza import readable_stanza
+from pgregent.postgres.pgbackrest import calls as pgbackrest
+from pgregent.postgres.pgbackrest.output import parse_info
+from pgregent.postgres.pgbackrest.stanza import readable_stanza
 from pgregent.setup.kubernetes.api_server import ProgramFailed
 from pgregent.setup.kubernetes.chart_values import ChartValues
 from pgregent.setup.kubernetes.configuration import (

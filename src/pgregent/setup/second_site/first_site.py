@@ -13,7 +13,7 @@ from pgregent.member.api.tls import client_context
 from pgregent.member.config.dynamic import Dcs, document
 from pgregent.member.config.load import parse_stored
 from pgregent.member.config.schema import AgentConfig
-from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, member_slot_name
+from pgregent.member.server.server_config import COPY_PREFIX, member_slot_name
 from pgregent.operations.client.added_hba import require_hba_addable
 from pgregent.operations.client.dynamic_config import (
     find_unapplied,
@@ -23,6 +23,7 @@ from pgregent.operations.client.dynamic_config import (
 )
 from pgregent.operations.client.output import say, warn
 from pgregent.operations.client.target import Agents, Target
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.setup.conversion.settings import SLOT_LIMIT
 from pgregent.setup.hosts import hba_lines
 from pgregent.setup.hosts.services import REST_PORT

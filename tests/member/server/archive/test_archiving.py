@@ -15,7 +15,6 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
 from pgregent.member.server.archive import (
-    archive_status,
     archiver_progress,
     lookup,
     old_timelines,
@@ -24,7 +23,8 @@ from pgregent.member.server.archive import (
     saved_state,
     standby_slot,
 )
-from pgregent.member.server.server_config import ARCHIVE_SLOT
+from pgregent.postgres.datadir import archive_status
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.wal.control_file import controldata
 from tests.member.server.archive.archiving_helpers import COPY, observe_until, promote, switch_wal
 from tests.member.server.storage.clone_helpers import NOBODY, configure, directory, follow, member

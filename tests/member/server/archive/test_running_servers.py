@@ -21,7 +21,6 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Divergence, Problem
 from pgregent.member.server.archive import (
-    archive_status,
     archiver_progress,
     backlog,
     completeness,
@@ -34,8 +33,9 @@ from pgregent.member.server.archive import (
 )
 from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.queries import archive as archive_queries
-from pgregent.member.server.server_config import ARCHIVE_SLOT
+from pgregent.postgres.datadir import archive_status
+from pgregent.postgres.queries import archive as archive_queries
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from tests.member.server.archive.archiving_helpers import observe_until, promote, switch_wal
 from tests.member.server.storage.clone_helpers import NOBODY, configure, directory, follow, member
 from tests.operations.backups.restore.files import write

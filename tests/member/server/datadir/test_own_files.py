@@ -12,7 +12,7 @@ import pytest
 from pgregent.common.utilities.atomic_files import Owner, make_dir
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir import own_files
-from pgregent.member.server.pgbackrest.replica_backup import NO_PRIMARY
+from pgregent.member.server.datadir.replica_backup import NO_PRIMARY
 from pgregent.member.server.server_config import ServerConfig
 from tests.operations.backups.restore.files import link, member_in, read, set_system_id, write
 from tests.rigs.durability import all_synced

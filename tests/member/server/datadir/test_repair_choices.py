@@ -13,7 +13,7 @@ from pgregent.member.server.datadir import clone
 from pgregent.member.server.datadir.repair import directory
 from pgregent.member.server.datadir.repair.steps import Repair
 from pgregent.member.server.server_config import UpstreamCluster
-from pgregent.member.server.storage import mounts
+from pgregent.postgres.system import mounts
 from tests.member.server.archive.restore_command_helpers import NO_SLOTS
 from tests.member.server.datadir.diverging import fork
 from tests.member.server.datadir.repair_helpers import move_wal, pair

@@ -13,7 +13,8 @@ from pgregent.member.server.datadir.repair import directory
 from pgregent.member.server.datadir.repair.command_lock import command_lock, require_no_command
 from pgregent.member.server.datadir.repair.directory import RepairRecord
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.member.server.storage import mounts, suspects
+from pgregent.member.server.storage import suspects
+from pgregent.postgres.system import mounts
 from tests.member.server.storage import layout
 from tests.member.server.storage.layout import LINK, SEGMENT, TABLE, link, write
 from tests.rigs.durability import all_synced

@@ -6,13 +6,12 @@ from dataclasses import replace
 import pytest
 
 from pgregent.common.utilities.atomic_files import make_dir
-from pgregent.member.server.datadir.repair import directory, steps
+from pgregent.member.server.datadir.repair import delta_restore, directory, steps
 from pgregent.member.server.datadir.repair.backup_chooser import BackupChooser
-from pgregent.member.server.pgbackrest import delta_restore
-from pgregent.member.server.pgbackrest.replica_backup import NoUsableBackup
+from pgregent.member.server.datadir.replica_backup import NoUsableBackup
 from pgregent.postgres.programs import tools
 from tests.member.server.datadir.diverging import follows
-from tests.member.server.pgbackrest.sites import BASEBACKUP, Site, with_stopped_standby
+from tests.postgres.pgbackrest.sites import BASEBACKUP, Site, with_stopped_standby
 from tests.rigs.postgresql.members import Members, run, upstream
 from tests.rigs.refusals import refused
 

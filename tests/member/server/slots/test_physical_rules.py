@@ -8,18 +8,14 @@ import pytest
 
 from pgregent.common.ports.postgres import FOLLOWED, Upstream
 from pgregent.core.types.problem_kinds import SLOT_MISSING, WORK_FAILING
-from pgregent.member.server.server_config import (
-    ARCHIVE_SLOT,
-    ServerConfig,
-    UpstreamCluster,
-    copy_name,
-)
+from pgregent.member.server.server_config import ServerConfig, UpstreamCluster, copy_name
 from pgregent.member.server.slots import physical_copies, physical_rules
 from pgregent.member.server.slots.manager import REPORTED_AFTER, IdleSlots, SyncFailure
 from pgregent.member.server.slots.member_copies import copies_to_give_up
 from pgregent.member.server.slots.physical_rules import Changes, Owners
 from pgregent.member.server.slots.slot_owners import record_managed
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.queries.retained_wal import Retention
 from pgregent.postgres.queries.slots import Slot
 from tests.rigs.postgresql.configs import config_with

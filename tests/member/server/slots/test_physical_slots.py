@@ -12,7 +12,7 @@ from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.member.server.archive.standby_slot import MIN_FREE_SLOTS
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.saved import slot_files
-from pgregent.member.server.server_config import ARCHIVE_SLOT, UpstreamCluster
+from pgregent.member.server.server_config import UpstreamCluster
 from pgregent.member.server.slots import (
     after_rewind,
     manager,
@@ -20,6 +20,7 @@ from pgregent.member.server.slots import (
     physical,
     physical_copies,
 )
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from tests.member.server.slots.member_copies_helpers import (
     FOR_N1,
     FOR_N3,

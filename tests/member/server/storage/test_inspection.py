@@ -11,8 +11,9 @@ import pytest
 from pgregent.core.types.observation import Storage, StorageCondition
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import inspection as inspection_module
-from pgregent.member.server.storage import markers, mounts
+from pgregent.member.server.storage import markers
 from pgregent.member.server.storage.inspection import STATE_FILE, Inspection
+from pgregent.postgres.system import mounts
 from tests.member.server.storage import layout
 from tests.member.server.storage.layout import LINK, TABLE, has_run, lose_markers
 from tests.member.server.storage.vanished_disks_helpers import unmounted

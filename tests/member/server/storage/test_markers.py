@@ -10,8 +10,9 @@ from pgregent.core.storage.trust import trust_refusal
 from pgregent.core.types.observation import PgState, Postgres, Problem, StorageCondition
 from pgregent.core.types.problem_kinds import STORAGE_MISSING, WORK_FAILING
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.member.server.storage import markers, mounts
+from pgregent.member.server.storage import markers
 from pgregent.member.server.storage.inspection import Inspection
+from pgregent.postgres.system import mounts
 from tests.member.server.storage import layout
 from tests.member.server.storage.layout import LINK, has_run, lose_markers, move
 from tests.rigs.refusals import refused

@@ -8,8 +8,8 @@ import pytest
 
 from pgregent.common.utilities.atomic_files import make_dir
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.member.server.storage import mounts
 from pgregent.member.server.storage.inspection import Inspection
+from pgregent.postgres.system import mounts
 from tests.member.server.storage import layout
 from tests.rigs.postgresql import pg
 

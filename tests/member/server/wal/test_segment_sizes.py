@@ -16,12 +16,12 @@ from pgregent.member.server.archive import passes, restore_command
 from pgregent.member.server.conf import dry_run
 from pgregent.member.server.datadir import preflight
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.server_config import ARCHIVE_SLOT
 from pgregent.member.server.standby import catch_up_from_peer
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.queries import wal as wal_queries
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.wal import torn_record
 from pgregent.postgres.wal.control_file import controldata
 from pgregent.postgres.wal.first_segment import complete_first_segments

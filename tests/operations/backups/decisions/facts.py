@@ -4,15 +4,15 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 
 from pgregent.common.utilities.wal_names import format_lsn, segment_name
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.stanzas import (
+from pgregent.operations.backups.decisions.route import ArchiveListing, Backup
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.stanzas import (
     ListedBackup,
     Stanza,
     StanzaCluster,
     StanzaRepository,
     StoredBackup,
 )
-from pgregent.operations.backups.decisions.route import ArchiveListing, Backup
 
 SIZE = 16 << 20
 

@@ -10,7 +10,7 @@ import yaml
 
 from pgregent.member.config.cron import last_due
 from pgregent.member.config.sections.backup import BackupSchedule
-from pgregent.member.server.pgbackrest.decisions.stanzas import due_types
+from pgregent.postgres.pgbackrest.decisions.stanzas import due_types
 from tests.operations.backups.decisions.facts import listed, stanza_of
 from tests.rigs.cluster.command import run_cli
 

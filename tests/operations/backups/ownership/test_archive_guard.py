@@ -10,7 +10,7 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import FOREIGN_ARCHIVE
 from pgregent.member.server.archive.admission import Admission, save_admission
-from pgregent.member.server.pgbackrest.calls import upgrade_stanza
+from pgregent.member.server.archive.stanza_upgrade import upgrade_stanza
 from pgregent.operations.backups.ownership import guard
 from tests.operations.backups.ownership.archive_guard_helpers import (
     directory,

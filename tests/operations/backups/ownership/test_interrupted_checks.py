@@ -9,8 +9,8 @@ import pytest
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.problem_kinds import WORK_FAILING
 from pgregent.member.server.archive.admission import Admission, load_admission, save_admission
+from pgregent.member.server.archive.stanza_upgrade import upgrade_stanza
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.calls import upgrade_stanza
 from pgregent.operations.backups.decisions.ownership import Claim
 from pgregent.operations.backups.ownership import guard
 from pgregent.operations.backups.ownership.cluster_keys import ClusterKeys

@@ -15,11 +15,11 @@ import pytest
 
 from pgregent.common.utilities.postgresql_versions import MAJORS
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
-from pgregent.member.server.pgbackrest.programs import run
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.repositories.base_backups import BaseBackups
 from pgregent.operations.backups.repositories.repository import DamagedBackup, reading
+from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
+from pgregent.postgres.pgbackrest.programs import run
 from tests.operations.backups.restore.files import link, member_in, read, set_system_id, write
 
 pytestmark = pytest.mark.slow

@@ -15,19 +15,20 @@ import pytest
 from pgregent.common.utilities.atomic_files import Owner, make_dir, set_owner
 from pgregent.common.utilities.failure_log import warn_once
 from pgregent.member.server.archive.admission import Admission, save_admission
-from pgregent.member.server.pgbackrest import calls as pgbackrest
-from pgregent.member.server.pgbackrest import mounts
-from pgregent.member.server.pgbackrest.calls import Call
-from pgregent.member.server.pgbackrest.decisions.stanzas import ListedBackup, Stanza
-from pgregent.member.server.pgbackrest.programs import run
-from pgregent.member.server.pgbackrest.stanza import read_stanza, require_call
+from pgregent.member.server.archive.stanza_upgrade import upgrade_stanza
 from pgregent.operations.backups.decisions.ownership import OwnerRecord
 from pgregent.operations.backups.repositories import owner_records
 from pgregent.operations.backups.repositories.stanza_backups import StanzaBackups, _with_system_id
+from pgregent.postgres.pgbackrest import calls as pgbackrest
+from pgregent.postgres.pgbackrest import mounts
+from pgregent.postgres.pgbackrest.calls import Call
+from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Stanza
+from pgregent.postgres.pgbackrest.programs import run
+from pgregent.postgres.pgbackrest.stanza import read_stanza, require_call
 from pgregent.postgres.wal.control_file import read_system_id
 from pgregent.postgres.wal.intact_records import crc32c
-from tests.member.server.pgbackrest.programs_helpers import BACKUP
 from tests.operations.backups.restore.files import member_in, write
+from tests.postgres.pgbackrest.programs_helpers import BACKUP
 from tests.rigs.postgresql import pg
 from tests.rigs.refusals import refused
 from tests.rigs.waiting import LIMIT_S
@@ -152,7 +153,7 @@ async def test_only_an_archive_push_leads_to_further_commands(tmp_path: Path) ->
     for command in ("cp %p /wal", site.command.replace("push", "get"), f"{site.command} || true"):
         assert not pgbackrest.is_archive_push(command)
         assert not pgbackrest.support_check_argv(command, data_dir=tmp_path, work_dir=tmp_path)
-        await pgbackrest.upgrade_stanza(site.config, command)
+        await upgrade_stanza(site.config, command)
 
 
 def test_the_support_of_a_cluster_is_checked_outside_its_repository(site: Site) -> None:
@@ -180,14 +181,14 @@ async def test_only_its_owner_upgrades_a_stanza_and_the_former_wal_stays_apart(
 
     save_admission(config.state_dir, Admission(foreign_key="seen"))
     with refused("foreign_archive"):
-        await pgbackrest.upgrade_stanza(config, command)
+        await upgrade_stanza(config, command)
     assert (await read_stanza(config)).system_id != "22"
     save_admission(config.state_dir, Admission())
-    await pgbackrest.upgrade_stanza(config, command)
+    await upgrade_stanza(config, command)
     stanza = await read_stanza(config)
     assert stanza.system_id == "22"
     (config.state_dir / "archive-admission.json").unlink()
-    await pgbackrest.upgrade_stanza(config, command)
+    await upgrade_stanza(config, command)
 
     source = StanzaBackups(config, created.root, created.call)
     former = replace(BACKUP, system_id=int(stanza.clusters[0].system_id))

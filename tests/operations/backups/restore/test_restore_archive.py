@@ -7,10 +7,10 @@ from typing import Any, cast
 import pytest
 
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.calls import Call
-from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza
 from pgregent.operations.backups.decisions.archiver import digest
 from pgregent.operations.backups.restore import ownership
+from pgregent.postgres.pgbackrest.calls import Call
+from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza
 from tests.operations.backups.decisions.facts import stanza_of
 from tests.rigs.refusals import refused
 

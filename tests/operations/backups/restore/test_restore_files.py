@@ -12,13 +12,13 @@ from pgregent.common.ports.postgres import Upstream
 from pgregent.common.ports.replica_methods import BackupBootstrap, ReplicaMethod
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir import replica_method
-from pgregent.member.server.pgbackrest.programs import SCRATCH_PREFIX
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.archiver import digest
 from pgregent.operations.backups.repositories.base_backups import BaseBackups
 from pgregent.operations.backups.restore import carried_files, ownership, sources, workspace
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.postgres.formats import conf_format
+from pgregent.postgres.pgbackrest.programs import SCRATCH_PREFIX
 from tests.operations.backups.restore.files import prepared_in, read, set_system_id, write
 from tests.rigs.postgresql.configs import config_with
 

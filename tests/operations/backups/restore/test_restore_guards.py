@@ -10,12 +10,12 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.register import Incarnation, Restore
 from pgregent.member.server.conf import own_archive
 from pgregent.member.server.datadir import clone, inherited_archive, swap
-from pgregent.member.server.pgbackrest.stanza import read_stanza
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.archiver import archiver
 from pgregent.operations.backups.restore import ownership
 from pgregent.operations.backups.restore.service import update_stanza
 from pgregent.postgres.connections import sql
+from pgregent.postgres.pgbackrest.stanza import read_stanza
 from tests.operations.backups.restore.restores import Site
 from tests.rigs.postgresql import pg
 from tests.rigs.postgresql.configs import config_with

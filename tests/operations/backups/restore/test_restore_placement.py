@@ -13,9 +13,9 @@ import pytest
 from pgregent.common.utilities.sizes import format_size
 from pgregent.member.server.datadir import room
 from pgregent.member.server.datadir.recovery import KEPT_SEGMENTS
-from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.restore import placement, workspace
+from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
 from tests.operations.backups.decisions.facts import SIZE, backup
 from tests.operations.backups.restore.files import link, write
 from tests.rigs.refusals import refused

@@ -14,12 +14,12 @@ from pathlib import Path
 from pgregent.common.utilities.postgresql_versions import MAJORS
 from pgregent.common.utilities.timeline_history import history_name, with_takeover
 from pgregent.common.utilities.wal_names import format_lsn, segment_name
-from pgregent.member.server.pgbackrest.programs import scratch_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.repositories.base_backups import BaseBackups
 from pgregent.operations.backups.restore.archive import Archive
 from pgregent.operations.backups.restore.wal_search import WalSearch
+from pgregent.postgres.pgbackrest.programs import scratch_dir
 from pgregent.postgres.wal.intact_records import crc32c
 from tests.operations.backups.decisions.facts import minute
 from tests.operations.backups.restore.files import set_system_id, write

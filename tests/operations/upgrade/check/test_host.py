@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from pgregent.member.health.findings import Finding
-from pgregent.member.server.datadir import debian_clusters
 from pgregent.operations.upgrade.check import host
+from pgregent.postgres.datadir import debian_clusters
 from tests.operations.upgrade.check.examples import cluster, config, database, expect
 
 MB = 1 << 20

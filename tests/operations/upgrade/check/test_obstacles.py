@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from pgregent.member.server.server_config import ARCHIVE_SLOT
 from pgregent.operations.upgrade.check import obstacles
 from pgregent.operations.upgrade.steps.facts import Slot
 from pgregent.operations.upgrade.steps.programs import ORIGINS
 from pgregent.postgres.needs.model import Kind, Need
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from tests.operations.upgrade.check.examples import cluster, config, database, expect
 
 MEMBERS = ("a", "b")

@@ -9,7 +9,7 @@ import re
 from pgregent.common.utilities.atomic_files import remove_file
 from pgregent.common.utilities.timeline_history import parse_history
 from pgregent.common.utilities.wal_names import timeline_of
-from pgregent.member.server.archive import archive_status
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.instance import Directories
 from pgregent.postgres.wal.timelines import read_history, remove_trailing_stubs
 

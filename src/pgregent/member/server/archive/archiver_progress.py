@@ -7,9 +7,9 @@ from pgregent.common.utilities.repeated_work import Attempts
 from pgregent.core.backoff import Backoff
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
-from pgregent.member.server.queries.archive import Status
 from pgregent.postgres.datadir import server_log
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.queries.archive import Status
 from pgregent.postgres.wal.segment_files import extra_time
 
 FAILING_AFTER = 5.0

@@ -14,13 +14,14 @@ from pgregent.common.periodic.work import Work
 from pgregent.common.utilities.wal_names import segment_number
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.archive import archive_status, lookup, saved_state, spool
+from pgregent.member.server.archive import lookup, saved_state, spool
 from pgregent.member.server.archive.restore_command import COMMAND_S
 from pgregent.member.server.process import archiver
-from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.programs import tools
+from pgregent.postgres.queries import archive as archive_queries
 
 PAUSES = Backoff(first=5.0, limit=60.0, steady=6)
 """After a round with a failure."""

@@ -15,22 +15,17 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import PgState, Postgres, Problem
 from pgregent.core.wal.divergence import diverged_at
-from pgregent.member.server.archive import (
-    archive_status,
-    backlog,
-    saved_state,
-    spool,
-    stopped_server,
-)
+from pgregent.member.server.archive import backlog, saved_state, spool, stopped_server
 from pgregent.member.server.archive.archiver_progress import STALLED_AFTER
 from pgregent.member.server.archive.exit_wait import ExitWait
 from pgregent.member.server.archive.pass_loop import PassLoop
 from pgregent.member.server.archive.passes import PASS_EVERY
 from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.queries.archive import Status
 
 AFTER_PROMOTION = 0.5
 """Seconds for which a new primary leaves its disk to the first commits, if a slot keeps its WAL."""

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from pgregent.member.server.archive import archive_status
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import archive_status
 
 TOTAL_S = 1200.0
 """Seconds after which no further file is begun. The chart and the Compose files kill an agent after

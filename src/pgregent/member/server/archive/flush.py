@@ -5,11 +5,10 @@ import time
 from collections.abc import Callable
 
 from pgregent.core.reasons import Reason
-from pgregent.member.server.archive import archive_status
 from pgregent.member.server.promotion import promotion
-from pgregent.member.server.queries import archive as archive_queries
-from pgregent.postgres.datadir import server_log
+from pgregent.postgres.datadir import archive_status, server_log
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal.segment_files import extra_time
 

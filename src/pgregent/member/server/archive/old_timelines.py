@@ -19,13 +19,14 @@ from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING, ARCHIVE_GAP
-from pgregent.member.server.archive import archive_status, backlog, lookup
+from pgregent.member.server.archive import backlog, lookup
 from pgregent.member.server.archive.restore_command import COMMAND_S
 from pgregent.member.server.archive.saved_state import ArchiveState
-from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.queries.archive import Status
 from pgregent.postgres.wal import timelines
 from pgregent.postgres.wal.layout import check_segment
 

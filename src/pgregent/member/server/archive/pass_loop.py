@@ -12,9 +12,9 @@ from pgregent.member.server.archive.passes import Passes
 from pgregent.member.server.archive.stopped_server import LastRun
 from pgregent.member.server.monitor.observer import Observer
 from pgregent.member.server.process import archiver
-from pgregent.member.server.queries import archive as archive_queries
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import archive as archive_queries
 
 
 class PassLoop:

@@ -10,7 +10,7 @@ from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.wal_names import segment_number
 from pgregent.core.types.observation import Problem
 from pgregent.core.types.problem_kinds import ARCHIVE_FAILING
-from pgregent.member.server.archive import archive_status, saved_state, standby_slot
+from pgregent.member.server.archive import saved_state, standby_slot
 from pgregent.member.server.archive.archiver_progress import (
     ArchiverProgress,
     has_archiver,
@@ -19,9 +19,10 @@ from pgregent.member.server.archive.archiver_progress import (
 from pgregent.member.server.archive.old_timelines import OldTimelineArchiver
 from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.archive.stopped_server import LastRun
-from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.queries.archive import Status
 
 PASS_EVERY = 1.0
 BUSY_PASS_EVERY = 0.05

@@ -9,12 +9,12 @@ from pgregent.common.utilities.repeated_work import Attempts
 from pgregent.core.backoff import Backoff
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.archive.saved_state import ArchiveState
-from pgregent.member.server.queries import archive as archive_queries
-from pgregent.member.server.queries.archive import Status
-from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.settings import SlotSettings
 from pgregent.postgres.connections import sql
+from pgregent.postgres.queries import archive as archive_queries
 from pgregent.postgres.queries import slots as slot_queries
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT, Status
 
 MIN_FREE_SLOTS = 4
 """The slot is created only if this many are free: the slots of members and consumers come first."""

@@ -14,15 +14,16 @@ from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.asyncio_tasks import FileRunner, Poll
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.problem_kinds import ARCHIVE_GAP
-from pgregent.member.server.archive import archive_status, backlog, lookup, saved_state
+from pgregent.member.server.archive import backlog, lookup, saved_state
 from pgregent.member.server.archive.exit_wait import ExitWait, describe
 from pgregent.member.server.archive.old_timelines import OldTimelineArchiver
 from pgregent.member.server.archive.saved_state import ArchiveState
-from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.saved import incidents
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import tools
+from pgregent.postgres.queries.archive import Status
 from pgregent.postgres.wal.control_file import ControlData
 
 FAILING_S = 10.0

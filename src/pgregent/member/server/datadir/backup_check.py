@@ -11,11 +11,10 @@ from pathlib import Path
 from pgregent.common.ports.postgres import Upstream
 from pgregent.common.ports.replica_methods import ReplicaMethod
 from pgregent.core.errors import Refused
-from pgregent.member.server.datadir import room
-from pgregent.member.server.pgbackrest import replica_backup
-from pgregent.member.server.pgbackrest.command_line import is_restore, options
-from pgregent.member.server.pgbackrest.decisions.stanzas import ListedBackup
+from pgregent.member.server.datadir import replica_backup, room
 from pgregent.member.server.server_config import ServerConfig
+from pgregent.postgres.pgbackrest.command_line import is_restore, options
+from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup
 from pgregent.postgres.queries import status as status_queries
 
 log = logging.getLogger("pgregent")

@@ -23,7 +23,7 @@ from pgregent.common.utilities.wal_names import segment_number, timeline_of
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.conf.passfile import prepare_tools_login
 from pgregent.member.server.datadir import matching_programs, replica_method, room
-from pgregent.member.server.pgbackrest.replica_backup import NoUsableBackup
+from pgregent.member.server.datadir.replica_backup import NoUsableBackup
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces

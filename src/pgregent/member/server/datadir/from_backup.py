@@ -39,7 +39,7 @@ from pgregent.member.server.datadir import (
 )
 from pgregent.member.server.datadir.preflight import check_data_dir
 from pgregent.member.server.datadir.recovery import Progress, Recovered, Recovery
-from pgregent.member.server.pgbackrest.replica_backup import (
+from pgregent.member.server.datadir.replica_backup import (
     NO_PRIMARY,
     NoUsableBackup,
     accepting_damaged_pages,

@@ -20,12 +20,12 @@ from pgregent.common.utilities.atomic_files import (
 )
 from pgregent.core.errors import Refused
 from pgregent.member.server.conf import dry_run, tls_files
-from pgregent.member.server.pgbackrest.programs import run, scratch_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.connections import sql
 from pgregent.postgres.formats.conf_format import POSTGRESQL_CONF
 from pgregent.postgres.formats.layout import Kind, kind_of
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.pgbackrest.programs import run, scratch_dir
 from pgregent.postgres.programs.environment import has_access
 from pgregent.postgres.wal.control_file import system_id_of
 

@@ -17,13 +17,13 @@ from pgregent.common.utilities.atomic_files import make_dir
 from pgregent.core.errors import Refused
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.datadir import backup_check, own_files
-from pgregent.member.server.pgbackrest.command_line import is_restore
-from pgregent.member.server.pgbackrest.replica_backup import spare_restore_command
+from pgregent.member.server.datadir.replica_backup import spare_restore_command
 from pgregent.member.server.process import long_scripts
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.pgbackrest.command_line import is_restore
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import may_write
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from pgregent.core.errors import Refused
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.datadir import clone, matching_programs, room
-from pgregent.member.server.pgbackrest.replica_backup import NO_PRIMARY
+from pgregent.member.server.datadir.replica_backup import NO_PRIMARY
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.postgres.instance import Instance
 from pgregent.postgres.programs import tools

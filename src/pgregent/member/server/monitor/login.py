@@ -5,7 +5,7 @@ its verbosity is raised before the server replies. psycopg offers no way to do s
 this module polls the new connection itself, and finds libpq through psycopg's private modules.
 
 If a release of psycopg changes those modules, logins still work, but their errors have no code and
-count as harmless. `probe.py` then still finds the faults that precede authentication.
+count as harmless. The probe then still finds the faults that precede authentication.
 """
 
 import asyncio

@@ -10,9 +10,10 @@ from collections.abc import Iterable
 
 from pgregent.core.errors import Refused
 from pgregent.member.server.archive.standby_slot import MIN_FREE_SLOTS
-from pgregent.member.server.server_config import ARCHIVE_SLOT, COPY_PREFIX, copy_name
+from pgregent.member.server.server_config import COPY_PREFIX, copy_name
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries import slots as slot_queries
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.queries.slots import Slot
 
 log = logging.getLogger("pgregent")

@@ -4,8 +4,9 @@ from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
 
 from pgregent.member.server.monitor.disks import MIN_FREE_BYTES
-from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig, copy_name
+from pgregent.member.server.server_config import ServerConfig, copy_name
 from pgregent.member.server.slots.member_copies import is_copy
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 from pgregent.postgres.queries.retained_wal import Retention
 from pgregent.postgres.queries.slots import HOW_TO_KEEP, LOST_WAL, Slot
 

@@ -26,7 +26,6 @@ from pgregent.member.server.storage import (
     contents,
     first_sight,
     markers,
-    mounts,
     suspects,
     tablespaces,
     trust,
@@ -37,6 +36,7 @@ from pgregent.member.server.storage.open_directory import OpenDirectory
 from pgregent.member.server.storage.stale_copies import StaleCopies
 from pgregent.member.server.storage.upkeep import Upkeep, create_directory
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.system import mounts
 
 STATE_FILE = "storage.json"
 START_WITHIN = 10.0

@@ -33,8 +33,8 @@ from pgregent.core.types.problem_kinds import (
     WORK_FAILING,
 )
 from pgregent.member.server.monitor.observer import Observer
-from pgregent.member.server.storage import mounts
 from pgregent.member.server.storage.inspection import Inspection
+from pgregent.postgres.system import mounts
 
 CHECK_EVERY = 1.0
 """Seconds between inspections. A change of the mounts causes one at once."""

@@ -8,9 +8,10 @@ from pgregent.common.utilities.atomic_files import file_errors
 from pgregent.core.errors import Refused
 from pgregent.core.storage.parts import Content, Part, why_missing
 from pgregent.core.storage.trust import Evidence, disk_refusal
-from pgregent.member.server.storage import contents, markers, mounts
+from pgregent.member.server.storage import contents, markers
 from pgregent.member.server.storage.markers import KnownPart
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.system import mounts
 
 
 def mark_again(

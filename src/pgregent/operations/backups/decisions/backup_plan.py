@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from pgregent.member.server.pgbackrest.decisions.stanzas import TYPES, StoredBackup, due_types
-from pgregent.member.server.pgbackrest.decisions.usable import Assessment
+from pgregent.postgres.pgbackrest.decisions.stanzas import TYPES, StoredBackup, due_types
+from pgregent.postgres.pgbackrest.decisions.usable import Assessment
 
 _FIRST_PAUSE_S = 600.0
 

@@ -17,7 +17,7 @@ from enum import Enum, auto
 
 from pgregent.core.types.register import REPLACEMENT, Promotion
 from pgregent.core.types.replacement import Replacement
-from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza, StanzaRepository
+from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza, StanzaRepository
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

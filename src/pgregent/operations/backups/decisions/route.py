@@ -11,10 +11,10 @@ from pgregent.common.utilities.wal_names import (
     timeline_of,
 )
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.decisions import usable
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.lineage import Lineage
-from pgregent.member.server.pgbackrest.decisions.segments import Run, Segment, Segments
+from pgregent.postgres.pgbackrest.decisions import usable
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.lineage import Lineage
+from pgregent.postgres.pgbackrest.decisions.segments import Run, Segment, Segments
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,9 +16,9 @@ from pgregent.common.utilities.timeline_history import (
     takeover_time,
 )
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.decisions.lineage import Lineage
 from pgregent.operations.backups.decisions.route import ArchiveListing, Backup
 from pgregent.operations.backups.decisions.target import EndOfArchive, RecoveryTarget, format_time
+from pgregent.postgres.pgbackrest.decisions.lineage import Lineage
 
 _HANDOVER = timedelta(seconds=2)
 """For how long a replaced primary may seem to commit: it has to stop, and has another clock."""

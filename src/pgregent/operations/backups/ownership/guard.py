@@ -26,7 +26,6 @@ from pgregent.member.api.node import Node
 from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.server.archive.admission import Admission, load_admission, save_admission
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.stanza import require_call
 from pgregent.member.server.server_config import Rehearsal
 from pgregent.operations.backups.decisions.ownership import (
     Archive,
@@ -51,6 +50,7 @@ from pgregent.operations.backups.repositories.owner_records import (
     write_owner,
 )
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.pgbackrest.stanza import require_call
 from pgregent.postgres.system.own_thread import in_own_loop
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal.control_file import system_id_of

@@ -15,15 +15,15 @@ from pathlib import Path
 from pgregent.common.utilities.postgresql_versions import MAJORS, SUPPORTED
 from pgregent.common.utilities.wal_names import SEGMENT_NAME, parse_lsn, segment_name
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
-from pgregent.member.server.pgbackrest.listing import read_names
-from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S, run
 from pgregent.member.server.storage.tablespaces import all_links
 from pgregent.member.server.storage.users import links_of
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.repositories.repository import DamagedBackup, unreadable
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
+from pgregent.postgres.pgbackrest.listing import read_names
+from pgregent.postgres.pgbackrest.programs import READ_TIMEOUT_S, run
 from pgregent.postgres.wal import layout
 from pgregent.postgres.wal.control_file import read_system_id
 from pgregent.postgres.wal.segments import file_names

@@ -11,12 +11,12 @@ from pydantic import TypeAdapter
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.core.errors import Refused
 from pgregent.member.server.archive.lookup import archive_directory
-from pgregent.member.server.pgbackrest.calls import Call
-from pgregent.member.server.pgbackrest.command_line import call_in
-from pgregent.member.server.pgbackrest.decisions.stanzas import Stanza, StanzaRepository
-from pgregent.member.server.pgbackrest.stanza import require_call, uses_pgbackrest
 from pgregent.operations.backups.decisions.ownership import Archive, OwnerRecord, archive_in
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.calls import Call
+from pgregent.postgres.pgbackrest.command_line import call_in
+from pgregent.postgres.pgbackrest.decisions.stanzas import Stanza, StanzaRepository
+from pgregent.postgres.pgbackrest.stanza import require_call, uses_pgbackrest
 
 TIMEOUT_S = 60.0
 _RECORDS = TypeAdapter(OwnerRecord)

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Protocol
 
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
 from pgregent.operations.backups.decisions.route import Backup
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
 from pgregent.postgres.programs import tools
 
 

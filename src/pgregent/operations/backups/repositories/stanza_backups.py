@@ -8,19 +8,15 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import set_owner, write_file
 from pgregent.core.errors import Refused
-from pgregent.member.server.pgbackrest.calls import Call
-from pgregent.member.server.pgbackrest.completeness import Files, check_files
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.stanzas import (
-    ListedBackup,
-    Stanza,
-    Tablespace,
-)
-from pgregent.member.server.pgbackrest.output import UnparsableInfo
-from pgregent.member.server.pgbackrest.stanza import segment_size_of
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.repositories.repository import DamagedBackup
+from pgregent.postgres.pgbackrest.calls import Call
+from pgregent.postgres.pgbackrest.completeness import Files, check_files
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.stanzas import ListedBackup, Stanza, Tablespace
+from pgregent.postgres.pgbackrest.output import UnparsableInfo
+from pgregent.postgres.pgbackrest.stanza import segment_size_of
 from pgregent.postgres.programs import tools
 from pgregent.postgres.wal.intact_records import crc32c
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from pgregent.common.utilities.timeline_history import HISTORY_NAME
 from pgregent.common.utilities.wal_names import timeline_of
-from pgregent.member.server.pgbackrest.decisions.archived_names import ArchivedNames
-from pgregent.member.server.pgbackrest.decisions.segments import Segment
 from pgregent.operations.backups.decisions.route import ArchiveListing, Backup
 from pgregent.operations.backups.repositories.repository import Repository
+from pgregent.postgres.pgbackrest.decisions.archived_names import ArchivedNames
+from pgregent.postgres.pgbackrest.decisions.segments import Segment
 
 _CONCURRENT_FETCHES = 4
 

@@ -15,10 +15,10 @@ from pathlib import Path
 from pgregent.common.utilities.atomic_files import Owner, make_dir, set_owner
 from pgregent.common.utilities.wal_names import SEGMENT_NAME, segment_number
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.pgbackrest.decisions.segments import Segment, Segments
 from pgregent.operations.backups.restore import new_tablespaces
 from pgregent.operations.backups.restore.archive import Archive
 from pgregent.operations.backups.restore.wal_search import WalSearch
+from pgregent.postgres.pgbackrest.decisions.segments import Segment, Segments
 from pgregent.postgres.wal import layout
 
 AHEAD = 3

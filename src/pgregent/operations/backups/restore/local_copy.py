@@ -17,7 +17,6 @@ from pgregent.common.utilities.atomic_files import file_errors, make_dir, write_
 from pgregent.common.utilities.background_workers import NO_WORKERS
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.recovery import Progress
-from pgregent.member.server.pgbackrest.programs import run, scratch_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage.tablespaces import all_links
 from pgregent.operations.backups.decisions.target import format_time
@@ -28,6 +27,7 @@ from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.postgres.conf.setting_lines import format_settings, parse_settings
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.pgbackrest.programs import run, scratch_dir
 from pgregent.postgres.system.postmaster import postmaster_of
 
 _MARKER = "pgregent.copy"

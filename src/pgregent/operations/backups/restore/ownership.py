@@ -16,9 +16,6 @@ from pgregent.core.errors import Refused
 from pgregent.core.types.register import Restore
 from pgregent.member.server.archive.lookup import archive_directory
 from pgregent.member.server.conf import dry_run, own_archive
-from pgregent.member.server.pgbackrest.calls import Call
-from pgregent.member.server.pgbackrest.command_line import call_in
-from pgregent.member.server.pgbackrest.output import UnparsableInfo
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.archiver import archiver, digest
 from pgregent.operations.backups.decisions.ownership import (
@@ -33,6 +30,9 @@ from pgregent.operations.backups.repositories.owner_records import read_director
 from pgregent.postgres.conf.setting_lines import parse_settings
 from pgregent.postgres.formats.conf_format import AUTO_CONF, BASE_CONF, POSTGRESQL_CONF
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.pgbackrest.calls import Call
+from pgregent.postgres.pgbackrest.command_line import call_in
+from pgregent.postgres.pgbackrest.output import UnparsableInfo
 
 _UNKNOWN_OWNER = "could not find out whose stanza archive_command writes to; see `pgbackrest info`"
 

@@ -14,11 +14,11 @@ from pgregent.common.utilities.sizes import format_size
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.recovery import KEPT_SEGMENTS
 from pgregent.member.server.datadir.room import may_compress, reserve, spare_bytes
-from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.backups.decisions.route import Backup
 from pgregent.operations.backups.restore.workspace import directory_of_test, leftovers
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
 
 _CLOCK_TICK_S = 0.02
 """How far the time of a file can be behind the clock."""

@@ -11,9 +11,6 @@ from pgregent.core.errors import Refused
 from pgregent.member.server.datadir import from_backup, matching_programs
 from pgregent.member.server.datadir.recovery import Progress
 from pgregent.member.server.datadir.swap import check_replaceable
-from pgregent.member.server.pgbackrest.decisions.segments import Segments
-from pgregent.member.server.pgbackrest.decisions.stanzas import Tablespace
-from pgregent.member.server.pgbackrest.programs import scratch_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage.tablespaces import all_links
 from pgregent.operations.backups.decisions import backup_choice, coverage, timeline_choice
@@ -34,6 +31,9 @@ from pgregent.operations.backups.restore.archive import Archive
 from pgregent.operations.backups.restore.messages import RestorePlan
 from pgregent.operations.backups.restore.request import RestoreRequest
 from pgregent.operations.backups.restore.wal_search import WalSearch
+from pgregent.postgres.pgbackrest.decisions.segments import Segments
+from pgregent.postgres.pgbackrest.decisions.stanzas import Tablespace
+from pgregent.postgres.pgbackrest.programs import scratch_dir
 from pgregent.postgres.wal.control_file import system_id_of
 
 

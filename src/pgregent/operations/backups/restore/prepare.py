@@ -18,7 +18,6 @@ from pgregent.core.errors import Refused
 from pgregent.member.server.datadir import from_backup, matching_programs, recovery, roles
 from pgregent.member.server.datadir.preflight import check_data_dir
 from pgregent.member.server.datadir.recovery import Progress, Recovered, Recovery
-from pgregent.member.server.pgbackrest.programs import run, scratch_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions import coverage, timeline_choice
 from pgregent.operations.backups.decisions.route import Backup, Route
@@ -40,6 +39,7 @@ from pgregent.operations.backups.restore.plan import plan as make_plan
 from pgregent.operations.backups.restore.wal_search import WalSearch
 from pgregent.operations.backups.restore.workspace import Prepared, discard, prepared
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.pgbackrest.programs import run, scratch_dir
 from pgregent.postgres.system.postmaster import postmaster_of
 from pgregent.postgres.wal import timelines
 

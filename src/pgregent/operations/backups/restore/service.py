@@ -16,11 +16,11 @@ from pgregent.core.reasons import code_of
 from pgregent.core.types.register import Restore
 from pgregent.member.api.node import Node
 from pgregent.member.server.archive.flush import archive_all
+from pgregent.member.server.archive.stanza_upgrade import upgrade_stanza
 from pgregent.member.server.datadir import inherited_archive, matching_programs
 from pgregent.member.server.datadir.recovery import Progress, set_passwords
 from pgregent.member.server.datadir.swap import check_replaceable
 from pgregent.member.server.local_server import LocalServer
-from pgregent.member.server.pgbackrest.calls import upgrade_stanza
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.decisions.archiver import archiver
 from pgregent.operations.backups.restore import (

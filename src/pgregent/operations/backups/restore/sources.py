@@ -6,8 +6,6 @@ from pathlib import Path
 from pgregent.common.ports.replica_methods import BackupBootstrap
 from pgregent.core.errors import Refused
 from pgregent.member.server.archive.lookup import archive_directory
-from pgregent.member.server.pgbackrest import calls as pgbackrest
-from pgregent.member.server.pgbackrest.command_line import call_in
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.backups.decisions.archiver import archiver
@@ -15,6 +13,8 @@ from pgregent.operations.backups.repositories.base_backups import BaseBackups
 from pgregent.operations.backups.repositories.repository import Repository
 from pgregent.operations.backups.repositories.stanza_backups import StanzaBackups
 from pgregent.operations.backups.restore.request import RestoreRequest
+from pgregent.postgres.pgbackrest import calls as pgbackrest
+from pgregent.postgres.pgbackrest.command_line import call_in
 
 
 def _own_sources(config: ServerConfig) -> tuple[list[str] | None, str]:

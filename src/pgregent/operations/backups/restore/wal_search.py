@@ -10,10 +10,10 @@ from pathlib import Path
 from pgregent.common.utilities.wal_names import format_lsn, parse_lsn, segment_name
 from pgregent.core.errors import Refused
 from pgregent.member.server.datadir.recovery import Progress
-from pgregent.member.server.pgbackrest.decisions.segments import Segment, Segments
-from pgregent.member.server.pgbackrest.programs import READ_TIMEOUT_S, run
 from pgregent.operations.backups.restore.archive import Archive
 from pgregent.postgres.instance import Instance
+from pgregent.postgres.pgbackrest.decisions.segments import Segment, Segments
+from pgregent.postgres.pgbackrest.programs import READ_TIMEOUT_S, run
 from pgregent.postgres.programs.tools import CommandFailed
 from pgregent.postgres.wal import layout
 

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from pgregent.common.utilities import state_files
 from pgregent.common.utilities.atomic_files import remove_file
-from pgregent.member.server.pgbackrest.programs import SCRATCH_PREFIX
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.pgbackrest.programs import SCRATCH_PREFIX
 
 PREPARED_FILE = "restore.prepared.json"
 PLACES_FILE = "restore.places"

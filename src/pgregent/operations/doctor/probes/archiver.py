@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.member.server.archive.directory import INCOMING
 from pgregent.member.server.archive.lookup import archive_directory
-from pgregent.member.server.pgbackrest.command_line import split_call
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.pgbackrest.command_line import split_call
 from pgregent.postgres.programs import tools
 from pgregent.postgres.programs.environment import server_environment
 

@@ -95,5 +95,5 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
 
 async def slot_plugins(conn: sql.Connection, config: ServerConfig) -> dict[str, str]:
     """Return the output plugin of each logical slot that exists or is configured."""
-    configured = {name: slot.plugin for name, slot in config.logical_slots.items()}
+    configured = {name: slot.plugin for name, slot in config.slots.logical_slots.items()}
     return configured | await read.slot_plugins(conn, TIMEOUT_S)

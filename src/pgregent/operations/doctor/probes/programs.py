@@ -21,7 +21,7 @@ def missing_programs(
         *((argv[0], key, "") for key, argv in scripts.items() if argv),
         *(
             (m.command[0], f"the replica method {m.name}", working_directory(config.owner))
-            for m in config.replica_methods
+            for m in config.cloning.replica_methods
             if m.command
         ),
     ]

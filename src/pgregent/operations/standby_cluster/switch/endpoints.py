@@ -17,7 +17,6 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Served, signed_route
-from pgregent.member.server.archive import archive_status
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.slots.logical_copies import advance_to
@@ -35,7 +34,7 @@ from pgregent.operations.standby_cluster.switch.messages import (
     ReportProgress,
 )
 from pgregent.postgres.connections import sql
-from pgregent.postgres.datadir import slot_state
+from pgregent.postgres.datadir import archive_status, slot_state
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.queries import slots as slot_queries
 from pgregent.postgres.queries import status as status_queries

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from pgregent.member.health.findings import Finding
-from pgregent.member.server.datadir import debian_clusters
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.storage import tablespaces
 from pgregent.operations.upgrade.policy import blocker
 from pgregent.operations.upgrade.steps import directories, facts
+from pgregent.postgres.datadir import debian_clusters
 from pgregent.postgres.instance import Directories
 
 SPARE_BYTES = 100 << 20
@@ -39,7 +39,9 @@ def remarks(
         *map(blocker, directories.obstacles(config, major)),
         *_of_programs(bin_dir),
         *_of_space(config, cluster, databases),
-        *map(blocker, debian_clusters.purge_risks(config, major)),
+        *map(
+            blocker, debian_clusters.purge_risks(config, major, custom_conf=config.custom_conf_path)
+        ),
     ]
 
 

@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Programs
 from pgregent.postgres.connections import sql

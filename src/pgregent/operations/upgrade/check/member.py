@@ -8,9 +8,9 @@ from pathlib import Path
 
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.health.obstacles import note
-from pgregent.member.server.archive import archive_status
 from pgregent.member.server.saved import slot_files
-from pgregent.member.server.server_config import LogicalSlotConfig, ServerConfig
+from pgregent.member.server.server_config import ServerConfig
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.member.server.slots import member_copies
 from pgregent.operations.upgrade.check import (
     host,
@@ -25,6 +25,7 @@ from pgregent.operations.upgrade.steps import buffercache, facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs, workspace
 from pgregent.postgres.collations import computed, trial
 from pgregent.postgres.connections import sql
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.needs.model import Needs
 from pgregent.postgres.needs.read import read_needs
 from pgregent.postgres.programs import installation
@@ -198,7 +199,7 @@ class _Check:
         async with programs.session() as conn:
             tried = await trial.try_definitions(conn, (one.definition for one in collations))
             if server.cluster.settings["wal_level"] == "logical":
-                slots = dict(self.config.logical_slots) | {
+                slots = dict(self.config.slots.logical_slots) | {
                     s.name: LogicalSlotConfig(database=s.database, plugin=s.plugin)
                     for s in server.slots
                     if s.plugin

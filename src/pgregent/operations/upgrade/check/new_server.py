@@ -7,22 +7,23 @@ from pgregent.member.health.findings import Finding
 from pgregent.member.health.obstacles import note
 from pgregent.member.server.conf import dry_run
 from pgregent.member.server.datadir import preflight
-from pgregent.member.server.pgbackrest import calls as pgbackrest
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.check import obstacles
 from pgregent.operations.upgrade.policy import blocker
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Programs
+from pgregent.postgres.conf import validation
 from pgregent.postgres.formats import conf_format
 from pgregent.postgres.needs.lacks import NOT_LOADED, find_lacks, trial_server
 from pgregent.postgres.needs.model import Kind, Needs, Source
 from pgregent.postgres.needs.settings import ARCHIVER, LIBRARY_PATH
+from pgregent.postgres.pgbackrest import calls as pgbackrest
 
 
 async def try_configuration(config: ServerConfig, bin_dir: Path, major: int) -> list[Finding]:
     found: list[Finding] = []
     new = config.with_bin_dir(bin_dir)
-    if unknown := await preflight.unknown_parameters(new):
+    if unknown := await validation.unknown_parameters(new):
         text = (
             f"PostgreSQL {major} does not know {', '.join(sorted(unknown))}: these parameters "
             "will have no effect; remove them afterwards"

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.member.health.findings import Finding
 from pgregent.member.health.obstacles import note
-from pgregent.member.server.pgbackrest import calls as pgbackrest
-from pgregent.member.server.server_config import ARCHIVE_SLOT, ServerConfig
+from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.upgrade.policy import blocker
 from pgregent.operations.upgrade.steps.facts import Cluster, Database, Slot
 from pgregent.operations.upgrade.steps.programs import ORIGINS, ORIGINS_DEFAULT
 from pgregent.postgres.needs.model import Kind, Need
+from pgregent.postgres.pgbackrest import calls as pgbackrest
+from pgregent.postgres.queries.archive import ARCHIVE_SLOT
 
 MANY_LARGE_OBJECTS = 10_000
 LONG_BACKLOG = 4
@@ -86,7 +87,7 @@ def of_standby(
             "this standby will probably be cloned, because it gets or replays WAL late: its "
             "disk needs room for a second copy"
         )
-    own = {ARCHIVE_SLOT, *map(config.slot_of, members), *config.physical_slots, *copied_slots}
+    own = {ARCHIVE_SLOT, *map(config.slot_of, members), *config.slots.physical_slots, *copied_slots}
     if lost := [slot.name for slot in slots if slot.name not in own]:
         yield note(f"this standby's slots {', '.join(lost)} cannot be kept")
 

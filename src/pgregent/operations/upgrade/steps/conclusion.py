@@ -6,7 +6,7 @@ from psycopg.sql import Identifier
 
 from pgregent.common.utilities.postgresql_versions import Since
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.member.server.pgbackrest.calls import upgrade_stanza
+from pgregent.member.server.archive.stanza_upgrade import upgrade_stanza
 from pgregent.operations.upgrade.steps import facts
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Instance

@@ -25,9 +25,9 @@ from pgregent.common.utilities.atomic_files import (
 )
 from pgregent.core.errors import Refused
 from pgregent.member.server.storage import tablespaces
-from pgregent.member.server.storage.mounts import mount_points
 from pgregent.postgres.formats.layout import Kind, kind_of
 from pgregent.postgres.instance import Directories
+from pgregent.postgres.system.mounts import mount_points
 from pgregent.postgres.wal.control_file import read_system_id
 
 PLAN_FILE = "upgrade.json"

@@ -22,7 +22,6 @@ from pgregent.common.utilities.wal_names import format_lsn, segment_name, segmen
 from pgregent.core.errors import Refused
 from pgregent.core.events import Upgraded
 from pgregent.core.types.register import Upgrade
-from pgregent.member.server.archive import archive_status
 from pgregent.member.server.local_server import LocalServer
 from pgregent.member.server.saved import slot_files
 from pgregent.member.server.server_config import ServerConfig
@@ -40,7 +39,7 @@ from pgregent.operations.upgrade.steps import (
     sort_orders,
 )
 from pgregent.operations.upgrade.steps.programs import Installed
-from pgregent.postgres.datadir import slot_state
+from pgregent.postgres.datadir import archive_status, slot_state
 from pgregent.postgres.formats import layout
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs import installation

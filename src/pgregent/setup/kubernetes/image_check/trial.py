@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pgregent.common.utilities.atomic_files import write_file
 from pgregent.member.health.findings import Finding
-from pgregent.member.server.server_config import LogicalSlotConfig
+from pgregent.member.server.settings import LogicalSlotConfig
 from pgregent.operations.upgrade.check import logins
 from pgregent.operations.upgrade.steps import facts
 from pgregent.operations.upgrade.steps.programs import Installed, Programs, workspace

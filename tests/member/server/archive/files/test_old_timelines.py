@@ -12,9 +12,10 @@ from pgregent.common.utilities import last_listing
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.timeline_history import STUB, history_name
 from pgregent.core.backoff import Backoff
-from pgregent.member.server.archive import archive_status, old_timelines
+from pgregent.member.server.archive import old_timelines
 from pgregent.member.server.archive.old_timelines import OldTimelineArchiver
 from pgregent.member.server.archive.saved_state import ArchiveState
+from pgregent.postgres.datadir import archive_status
 from pgregent.postgres.wal.timelines import ancestor_histories
 from tests.member.server.archive.files.wal_files import COPY, OPAQUE, SYSTEM_ID, WalFiles
 

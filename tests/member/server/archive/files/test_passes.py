@@ -10,7 +10,7 @@ from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.timeline_history import history_name
 from pgregent.common.utilities.wal_names import segment_name
 from pgregent.core.types.observation import Problem
-from pgregent.member.server.archive import archive_status, saved_state, standby_slot
+from pgregent.member.server.archive import saved_state, standby_slot
 from pgregent.member.server.archive.archiver_progress import FAILING, STALLED, with_log
 from pgregent.member.server.archive.passes import (
     BUSY_PASS_EVERY,
@@ -21,6 +21,7 @@ from pgregent.member.server.archive.passes import (
 )
 from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.archive.stopped_server import LastRun
+from pgregent.postgres.datadir import archive_status
 from tests.member.server.archive.files.wal_files import SIZE, SYSTEM_ID, WalFiles
 from tests.rigs.ports import free_port
 

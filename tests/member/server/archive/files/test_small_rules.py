@@ -10,8 +10,9 @@ import pytest
 from pgregent.common.utilities.atomic_files import Owner
 from pgregent.common.utilities.timeline_history import STUB, history_name
 from pgregent.core.errors import Refused
-from pgregent.member.server.archive import archive_status, backlog, lookup, restore_command, spool
+from pgregent.member.server.archive import backlog, lookup, restore_command, spool
 from pgregent.member.server.archive.admission import Admission, load_admission, save_admission
+from pgregent.postgres.datadir import archive_status
 from tests.member.server.archive.files.wal_files import OPAQUE, WalFiles
 from tests.operations.backups.restore.files import member_in, read, write
 from tests.rigs.postgresql.segments import fake_data_dir

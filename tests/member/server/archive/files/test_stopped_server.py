@@ -13,11 +13,12 @@ from pgregent.common.utilities import asyncio_tasks
 from pgregent.common.utilities.asyncio_tasks import FileRunner
 from pgregent.common.utilities.timeline_history import history_name
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.member.server.archive import archive_status, exit_wait, stopped_server
+from pgregent.member.server.archive import exit_wait, stopped_server
 from pgregent.member.server.archive.exit_wait import ExitWait, describe
 from pgregent.member.server.archive.old_timelines import OldTimelineArchiver
 from pgregent.member.server.archive.saved_state import ArchiveState
 from pgregent.member.server.archive.stopped_server import LastRun
+from pgregent.postgres.datadir import archive_status
 from tests.member.server.archive.files.wal_files import COPY, OPAQUE, SYSTEM_ID, WalFiles
 from tests.rigs.postgresql.configs import config_with
 from tests.rigs.waiting import eventually

@@ -7,10 +7,11 @@ from pathlib import Path
 
 from pgregent.common.utilities.timeline_history import history_name
 from pgregent.common.utilities.wal_names import format_lsn, segment_name
-from pgregent.member.server.archive import archive_status, saved_state
+from pgregent.member.server.archive import saved_state
 from pgregent.member.server.archive.saved_state import ArchiveState
-from pgregent.member.server.queries.archive import Status
 from pgregent.member.server.saved import incidents
+from pgregent.postgres.datadir import archive_status
+from pgregent.postgres.queries.archive import Status
 from pgregent.postgres.wal.control_file import ControlData
 from tests.operations.backups.restore.files import member_in
 from tests.rigs.postgresql.segments import fake_data_dir

@@ -4,8 +4,8 @@ import time
 
 from pgregent.common.ports.postgres import Upstream
 from pgregent.common.ports.replica_methods import ReplicaMethod
-from pgregent.member.server.pgbackrest import delta_restore
-from pgregent.member.server.pgbackrest.delta_restore import Choice
+from pgregent.member.server.datadir.repair import delta_restore
+from pgregent.member.server.datadir.repair.delta_restore import Choice
 from pgregent.member.server.server_config import ServerConfig
 
 _VALID_S = 10.0

@@ -19,10 +19,11 @@ from pgregent.common.utilities.atomic_files import (
     write_file,
 )
 from pgregent.core.errors import Refused
-from pgregent.member.server.storage import markers, mounts, suspects, tablespaces
+from pgregent.member.server.storage import markers, suspects, tablespaces
 from pgregent.postgres.formats import layout
 from pgregent.postgres.instance import Directories, Instance
 from pgregent.postgres.programs.installation import postgres_version
+from pgregent.postgres.system import mounts
 
 RECORD_FILE = "repair.json"
 OWN_FILES_INFIX = ".before-repair-"

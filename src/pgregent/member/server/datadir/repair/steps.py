@@ -13,18 +13,29 @@ from pgregent.core.errors import Refused
 from pgregent.member.server.archive import restore_command
 from pgregent.member.server.conf import tls_files
 from pgregent.member.server.conf.passfile import prepare_tools_login
-from pgregent.member.server.datadir import clone, own_files, replica_method, room, swap
-from pgregent.member.server.datadir.repair import directory, own_wal, restored_tablespaces
+from pgregent.member.server.datadir import (
+    clone,
+    own_files,
+    replica_backup,
+    replica_method,
+    room,
+    swap,
+)
+from pgregent.member.server.datadir.repair import (
+    delta_restore,
+    directory,
+    own_wal,
+    restored_tablespaces,
+)
 from pgregent.member.server.datadir.repair.backup_chooser import BackupChooser
 from pgregent.member.server.datadir.repair.command_lock import command_lock, require_no_command
-from pgregent.member.server.pgbackrest import delta_restore, replica_backup
-from pgregent.member.server.pgbackrest.calls import IS_LOCKED
-from pgregent.member.server.pgbackrest.command_line import is_restore
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.member.server.standby import upstream_host
 from pgregent.member.server.storage import tablespaces
 from pgregent.postgres.connections import sql
 from pgregent.postgres.instance import Directories, Instance
+from pgregent.postgres.pgbackrest.calls import IS_LOCKED
+from pgregent.postgres.pgbackrest.command_line import is_restore
 from pgregent.postgres.programs.tools import CommandFailed
 from pgregent.postgres.queries import status as status_queries
 from pgregent.postgres.system.postmaster import remove_stale_pid_file
