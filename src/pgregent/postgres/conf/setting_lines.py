@@ -15,8 +15,10 @@ INCLUDE_DEPTH_MAX = 10
 """How deeply PostgreSQL lets its configuration files include each other."""
 
 _LETTER = r"A-Za-z_\x80-\U0010ffff"
-_WORD = rf"[{_LETTER}][{_LETTER}0-9]*"
+_WORD = rf"[{_LETTER}][{_LETTER}0-9$]*"
 _NAME = re.compile(rf"{_WORD}(?:\.{_WORD})?")
+"""A parameter's name. SQL allows a dollar sign in it, but a file does not. The check of the written
+file reports that, whereas a refusal here would keep an agent from starting."""
 _BLANKS = r"[ \t\r]*+"
 _END = rf"{_BLANKS}(?:#.*)?\n?"
 _COMMENT = re.compile(_END)
