@@ -2,13 +2,14 @@
 back."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pgregent.common.utilities import state_files
-from pgregent.core.codec import encode
+from pgregent.core.codec import decode, encode
 from pgregent.core.types.durable import Durable
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
@@ -57,6 +58,19 @@ found = [decode(kind, line, "a sample") for line in sys.stdin.buffer]"""
     theirs = read_by(old, statements, b"\n".join(map(encode, values)))
     for found, value in zip(theirs, values, strict=True):
         assert_whole(found, value)
+
+
+def test_it_keeps_the_fields_that_it_does_not_know_in_the_register(old: Path) -> None:
+    register = sample(Register, 0)
+    assert register.stored_handback and register.terms[0].stored_switchover_from
+    program = """
+import dataclasses, sys
+from pgregent.core.codec import decode, encode
+from pgregent.core.types.register import Register
+register = decode(Register, sys.stdin.buffer.read(), "a sample")
+print(encode(dataclasses.replace(register, seq=8)).decode())"""
+    written = run_with(old, program, encode(register))
+    assert decode(Register, written, "its register") == replace(register, seq=8)
 
 
 def test_it_finds_the_newer_state(old: Path, tmp_path: Path) -> None:
