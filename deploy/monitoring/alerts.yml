@@ -216,7 +216,7 @@ groups:
       # The faults that have lasted long enough, including those with an alert of their own.
       - record: pgregent:fault:raised
         expr: |
-          group by (scope, kind, severity, source) (
+          group by (scope, member, kind, severity, source) (
             time() - pgregent:fault:since >= pgregent:fault:wait
             or pgregent:fault:wait == 0
             or label_replace(
@@ -243,8 +243,10 @@ groups:
             or pgregent:fault:wait{kind="member_kept"} and on (scope) pgregent:fault:raised{kind="postgres_down"}
             or pgregent:fault:wait{kind="tablespace_missing"} and on (scope) pgregent:fault:raised{kind="storage_missing"}
             or pgregent:fault:wait{kind="database_unusable"} and on (scope) pgregent:fault:raised{kind="locale_missing"}
-            or pgregent:fault:wait{kind=~"hba_invalid|reload_would_fail"} and on (scope) pgregent:fault:raised{kind="start_would_fail"}
-            or pgregent:fault:wait{kind="file_not_loaded"} and on (scope) pgregent:fault:raised{kind=~"start_would_fail|hba_invalid|reload_would_fail"}
+            # Agents of release 0.7 report hba_invalid, reload_would_fail and file_not_loaded.
+            or pgregent:fault:wait{kind=~"invalid_line|hba_invalid|reload_would_fail"} and on (scope) pgregent:fault:raised{kind="start_would_fail"}
+            or pgregent:fault:wait{kind=~"reload_needed|file_not_loaded"}
+              and on (scope, member) pgregent:fault:raised{kind=~"start_would_fail|invalid_line|hba_invalid|reload_would_fail"}
             or pgregent:fault:wait{kind="not_checked"} and on (scope) pgregent:fault:raised{kind=~"postgres_down|agent_unreachable|repository_unreadable"}
             # A cause that waits longer than its effect, such as a pause, grants the effect that time too.
             or pgregent:fault:wait{kind="no_candidate"} and on (scope) pgregent:fault:wait{kind="paused"}

@@ -5,6 +5,7 @@ Each case is a cluster with its own scope, so that one run of promtool tests the
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +13,12 @@ import pytest
 
 from pgregent.common.manual.references import manual_url
 from pgregent.core.types.check_results import CheckResults, FindingLabels
+from pgregent.core.types.observation import Problem
 from pgregent.member.api import metrics
-from pgregent.member.health.finding_kinds import KINDS, NOTE
-from tests.monitoring.alerts_helpers import ALERTS, run_promtool
+from pgregent.member.api.alert_texts import DECIDED_BY_RULES
+from pgregent.member.api.node import Node
+from pgregent.member.health.finding_kinds import KINDS, MERGED_INTO, NOTE
+from tests.monitoring.alerts_helpers import ALERTS, rules, run_promtool
 from tests.rigs.api.members import node, primary
 
 ALWAYS = "1+0x70"
@@ -24,7 +28,7 @@ Case = tuple[Series, list[tuple[str, str]]]
 """The series, and the kind and severity of each alert that fires."""
 MINUTES_IN_0_7 = {
     1: "replaced",
-    5: "dcs_quota private",
+    5: "dcs_quota private certificate_not_loaded file_not_loaded hba_invalid reload_would_fail",
     10: "backup_old replay_paused slot_missing",
     15: "backup_failing not_checked repository_not_shared repository_unreadable",
     30: "warmup_failing",
@@ -35,13 +39,26 @@ MINUTES_IN_0_7 = {
 """How long the rules of release 0.7 wait for a finding."""
 
 
+def agent_with(*found: tuple[str, str], of_0_7: str = "") -> Node:
+    """Return an agent that has found these kinds and severities on n2. Only the member `of_0_7`
+    runs that release."""
+    agent = node(primary())
+    for name, peer in agent.state.peers.items():
+        assert peer.record is not None
+        peer.record = replace(peer.record, interval=0.0 if name == of_0_7 else 0.1)
+    labels = (FindingLabels(kind=kind, severity=severity, member="n2") for kind, severity in found)
+    agent.checks = CheckResults(findings=tuple(labels))
+    return agent
+
+
+def kinds_in(metric: str, agent: Node) -> set[str]:
+    return set(re.findall(rf'(?m)^{metric}\{{.*?kind="(\w+)"', metrics.render(agent)))
+
+
 def exported(kind: str, severity: str, *names: str) -> Series:
     """Return the series with these names that an agent exports if n2 has this finding."""
-    agent = node(primary())
-    agent.checks = CheckResults(
-        findings=(FindingLabels(kind=kind, severity=severity, member="n2"),)
-    )
-    samples = (line.rpartition("} ") for line in metrics.render(agent).splitlines())
+    text = metrics.render(agent_with((kind, severity)))
+    samples = (line.rpartition("} ") for line in text.splitlines())
     return {
         selector.replace('scope="demo",', ""): f"{value}+0x70"
         for selector, _, value in samples
@@ -145,11 +162,31 @@ def test_an_alert_takes_its_texts_from_the_metrics(tmp_path: Path, has_texts: bo
     run_promtool(tmp_path, ALERTS, [test])
 
 
-def test_the_texts_in_the_metrics_are_constant_and_name_no_private_kind() -> None:
-    texts = exported("dcs_quota", "warning", "pgregent_finding_info")
-    assert texts == exported("private", "critical", "pgregent_finding_info")
-    kinds = {re.findall(r'kind="(\w+)"', selector)[0] for selector in texts}
-    assert kinds == {"private", *(name for name, kind in KINDS.items() if not kind.private)}
+def test_an_agent_exports_only_the_texts_that_an_alert_may_need() -> None:
+    agent = agent_with(("dcs_quota", "warning"), ("private", "critical"), ("no_archive", NOTE))
+    problem = Problem(kind="slot_lost", text="s3cret")
+    agent.state.postgres = replace(agent.state.postgres, problems=(problem,))
+    needed = {"dcs_quota", "private", "slot_lost"}
+    assert kinds_in("pgregent_finding_info", agent) == DECIDED_BY_RULES | needed
+    assert "s3cret" not in metrics.render(agent)
+
+
+def test_each_kind_that_the_rules_derive_from_other_metrics_has_its_texts() -> None:
+    (rule,) = (one for one in rules() if one.get("labels") == {"source": "gauge"})
+    derived = set(re.findall(r'"kind", "(\w+)", ""', rule["expr"]))
+    assert kinds_in("pgregent_finding_info", agent_with()) == derived
+
+
+def test_beside_release_0_7_an_agent_exports_the_texts_of_all_public_kinds() -> None:
+    public = {name for name, kind in KINDS.items() if not kind.private}
+    found = kinds_in("pgregent_finding_info", agent_with(of_0_7="n3"))
+    assert found == {"private", *public, *MERGED_INTO}
+
+
+def test_the_metrics_show_the_ignored_kinds_that_are_public() -> None:
+    agent = agent_with()
+    agent.ignored_kinds = ("no_key", "paused", "hba_invalid")
+    assert kinds_in("pgregent_finding_ignored", agent) == {"paused", "hba_invalid"}
 
 
 @pytest.mark.needs("prometheus")
@@ -168,7 +205,8 @@ def test_a_problem_raises_one_alert_and_none_if_it_is_ignored(tmp_path: Path) ->
 def test_the_rules_name_only_kinds_that_exist() -> None:
     """A misspelt kind would match nothing, without an error."""
     named = re.findall(r'(?:kind=~?|"kind", |kind: )"?([a-z_|]+)\b', ALERTS.read_text())
-    assert {name for names in named for name in names.split("|")} - KINDS.keys() == {"no_news"}
+    kinds = {name for names in named for name in names.split("|")}
+    assert kinds - KINDS.keys() - MERGED_INTO.keys() == {"no_news"}
 
 
 @pytest.mark.needs("prometheus")
@@ -222,6 +260,31 @@ def test_causes_that_have_several_findings_or_change(tmp_path: Path) -> None:
         "a short pause": (
             {**gauge("patroni_is_paused"), **finding("paused"), **finding("no_candidate")},
             [],
+        ),
+        "an invalid line keeps a file from being loaded": (
+            {**finding("invalid_line"), **finding("reload_needed")},
+            [("invalid_line", "warning")],
+        ),
+        "an invalid line does not explain another member's old certificate": (
+            {
+                **finding("invalid_line"),
+                'pgregent_finding{member="n3",kind="reload_needed",severity="warning"': ALWAYS,
+            },
+            [("invalid_line", "warning"), ("reload_needed", "warning")],
+        ),
+        "two jobs scrape a pod that has its own label source": (
+            {
+                f'{name}{{name="n2",job="{job}",pod="p",source="x"{labels}': values
+                for job in ("a", "b")
+                for name, labels, values in (
+                    ("pgregent_finding", ',kind="dcs_quota",severity="warning"', ALWAYS),
+                    ("pgregent_finding_wait_seconds", ',kind="dcs_quota"', "300+0x70"),
+                    ("pgregent_finding_ignored", ',kind="slot_lost"', ALWAYS),
+                    ("pgregent_slot_lost", "", ALWAYS),
+                    ("pgregent_backup_test_failed", "", ALWAYS),
+                )
+            },
+            [("dcs_quota", "warning"), ("backup_test_failed", "warning")],
         ),
         "a kind of a newer release": (
             finding("new", "critical"),

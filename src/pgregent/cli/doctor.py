@@ -23,6 +23,7 @@ from pgregent.member.health.finding_kinds import (
     OK,
     UNKNOWN,
     WARNING,
+    why_not_ignored,
 )
 from pgregent.member.health.findings import format_list
 from pgregent.operations.client.health import headline
@@ -92,7 +93,9 @@ def command(target: Target, form: str, ignore: tuple[str, ...], work: bool) -> N
     if INTERNAL_ERROR in ignore:
         raise Refused(f"--ignore: {INTERNAL_ERROR} cannot be ignored, because it may hide any risk")
     for kind in ignore:
-        if kind not in KINDS:
+        if warning := why_not_ignored(kind):
+            click.echo(f"warning: --ignore: {warning}", err=True)
+        elif kind not in KINDS:
             raise Refused(
                 f"--ignore: unknown kind {kind!r}{did_you_mean(kind, KINDS)}; a finding's kind is "
                 "shown in brackets"

@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 
 from pgregent.common.manual.references import REFERENCE
-from pgregent.member.api.alert_texts import alert_texts
+from pgregent.member.api.alert_texts import PUBLIC_KINDS, alert_texts
 from pgregent.member.health.finding_kinds import KINDS
 from pgregent.member.health.findings import finding
 from tests.common.manual.served import has_section
@@ -59,7 +59,7 @@ def test_no_remedy_sends_the_reader_back_to_the_command_that_prints_it() -> None
 
 
 def test_an_alert_names_the_command_that_shows_the_finding() -> None:
-    for texts in alert_texts("http://db1/manual"):
+    for texts in alert_texts(PUBLIC_KINDS, "http://db1/manual"):
         if "the finding names" in texts["remedy"]:
             assert re.search("`pgregent (why|doctor)`", texts["remedy"]), texts["kind"]
 
@@ -75,7 +75,7 @@ def test_each_alert_has_a_first_step_and_a_section() -> None:
         notes = rule["annotations"]
         assert begins_with_a_step(notes["remedy"]), name
         assert leads_to_a_section(reference_in(notes["runbook"])), name
-    for texts in alert_texts("http://db1/manual"):
+    for texts in alert_texts(PUBLIC_KINDS, "http://db1/manual"):
         assert begins_with_a_step(texts["remedy"]), texts["kind"]
         section = _SERVED.fullmatch(texts["runbook"].removeprefix("http://db1"))
         assert section and has_section(section["page"], section["anchor"]), texts["kind"]

@@ -3,6 +3,7 @@ the alerts agree with the checks. The folder `checks` tests each subject's findi
 """
 
 import asyncio
+import json
 import pkgutil
 import re
 import subprocess
@@ -13,7 +14,7 @@ from typing import Any, cast
 import pytest
 import yaml
 from aiohttp.test_utils import TestServer
-from click.testing import CliRunner
+from click.testing import CliRunner, Result
 
 from pgregent.cli.main import main
 from pgregent.common.adapters.peers.keys import derive_keys
@@ -109,6 +110,17 @@ def test_a_check_that_could_not_run_is_not_ok() -> None:
     ],
 )
 def test_exit_codes_without_agents(tmp_path: Path, bad: tuple[str, ...]) -> None:
+    done = doctor_without_agents(tmp_path, *bad)
+    assert (done.exit_code, "[no_agent]" in done.output) == ((3, False) if bad else (2, True))
+
+
+def test_ignoring_a_merged_kind_names_the_new_one(tmp_path: Path) -> None:
+    done = doctor_without_agents(tmp_path, "--format", "json", "--ignore", "hba_invalid")
+    assert (done.exit_code, json.loads(done.stdout)["status"]) == (2, "critical")
+    assert "invalid_line" in done.stderr
+
+
+def doctor_without_agents(tmp_path: Path, *options: str) -> Result:
     roles = {"superuser": ROLE, "replication": ROLE}
     document = {
         "scope": "demo",
@@ -122,8 +134,7 @@ def test_exit_codes_without_agents(tmp_path: Path, bad: tuple[str, ...]) -> None
         },
     }
     (file := tmp_path / "agent.yml").write_text(yaml.safe_dump(document))
-    done = CliRunner().invoke(main, ["doctor", "-c", str(file), *bad])
-    assert (done.exit_code, "[no_agent]" in done.output) == ((3, False) if bad else (2, True))
+    return CliRunner().invoke(main, ["doctor", "-c", str(file), *options])
 
 
 def test_the_alerts_have_the_same_thresholds() -> None:

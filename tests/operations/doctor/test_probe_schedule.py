@@ -7,11 +7,13 @@ import pytest
 import yaml
 
 from pgregent.member.config.load import check_config
+from pgregent.member.health.finding_kinds import MERGED_INTO
+from pgregent.member.health.findings import finding
 from pgregent.operations.doctor.facts import Cluster
 from pgregent.operations.doctor.probe_results import Probes
 from pgregent.operations.doctor.probe_schedule import has_probe_findings, may_probe
 from pgregent.operations.doctor.probes.rotation import PER_PROBE, Rotation
-from pgregent.operations.doctor.public import public_findings
+from pgregent.operations.doctor.public import public_findings, public_labels
 from pgregent.operations.doctor.report import run_checks
 from tests.member.config.load_helpers import MINIMAL
 from tests.rigs.api.members import standby, with_register
@@ -72,3 +74,12 @@ def test_a_kind_that_cannot_be_ignored_is_an_error(kind: str, hint: str) -> None
     config, findings = check_config(yaml.safe_dump(document))
     assert config is None
     assert [one.key for one in findings if hint in one.text] == ["pgregent.doctor.ignore"]
+
+
+@pytest.mark.parametrize(("kind", "wider"), MERGED_INTO.items())
+def test_a_merged_kind_is_accepted_with_a_warning_and_hides_nothing(kind: str, wider: str) -> None:
+    document = yaml.safe_load(MINIMAL) | {"pgregent": {"doctor": {"ignore": [kind]}}}
+    config, findings = check_config(yaml.safe_dump(document))
+    assert config is not None
+    assert [one.key for one in findings if wider in one.text] == ["pgregent.doctor.ignore"]
+    assert public_labels([finding(wider, "n2", "")], config.pgregent.doctor.ignore)

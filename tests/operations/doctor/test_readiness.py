@@ -109,7 +109,7 @@ def test_a_server_that_would_not_start_is_not_restarted(cluster: Cluster) -> Non
                 cluster,
                 ("start_would_fail", standby, str(key)),
                 ("start_would_fail", primary, str(sockets)),
-                ("reload_would_fail", primary, "line 1 of"),
+                ("invalid_line", primary, "line 1 of"),
             ) == ["critical", "critical", "warning"]
         done = cluster.cli("restart", standby, "--force")
         assert (done.code, str(key) in done.message) == (2, True), done.message
@@ -143,8 +143,8 @@ def test_files_that_have_changed_since_they_were_read(cluster: Cluster) -> None:
             ("config_invalid", primary, "restapi.certfile"),
             ("config_invalid", standby, '"absent"'),
             ("login_failed", standby, f"to {primary} with the changed credentials"),
-            ("reload_would_fail", primary, "pg_ident.conf"),
-            ("file_not_loaded", primary, "pg_ident.conf"),
+            ("invalid_line", primary, "pg_ident.conf"),
+            ("reload_needed", primary, "pg_ident.conf"),
             ("tablespace_missing", primary, str(unmounted)),
             probe=True,
             target=target,

@@ -174,7 +174,7 @@ def test_settings_and_access_and_what_the_page_may_tell(cluster: Cluster) -> Non
         (cluster.dir / "nodes" / name / "agent.yml").write_text("scope: [")
         with (cluster.members[name].data_dir / "pg_hba.conf").open("a") as hba:
             hba.write("hots all all\n")
-        expect(cluster, ("config_invalid", name, ""), ("hba_invalid", name, ""))
+        expect(cluster, ("config_invalid", name, ""), ("invalid_line", name, ""))
 
 
 def test_lag_and_slots(cluster: Cluster) -> None:

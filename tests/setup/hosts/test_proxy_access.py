@@ -188,7 +188,7 @@ def test_a_new_cluster_admits_what_the_manual_says(
         assert not admits(demo.primary().address, 5432, writer)
         assert not shares_sessions(VIRTUAL, writer)
         said = demo.primary().sh("pgregent doctor || true")
-        assert not re.search(r"\[(prox\w+|access_differs|hba_invalid)\]", said), said
+        assert not re.search(r"\[(prox\w+|access_differs|invalid_line)\]", said), said
         check_wide_lines(demo, "pgregent", "pgregent_replicator")
         check_agents_still_log_in(demo)
 

@@ -14,7 +14,7 @@ from pgregent.core.heartbeats.heartbeat import record_of
 from pgregent.core.reasons import code_of
 from pgregent.core.reports.tolerance import silence_timeout
 from pgregent.core.types.observation import PgState
-from pgregent.member.api.alert_texts import alert_texts
+from pgregent.member.api.alert_texts import PUBLIC_KINDS, alert_texts, alerting_kinds
 from pgregent.member.api.node import Node, is_silent
 from pgregent.member.api.patroni_documents import COMPATIBLE_VERSION
 from pgregent.member.health.finding_kinds import KINDS
@@ -108,16 +108,15 @@ def _families(node: Node) -> Iterator[Family]:
         "How long a finding of this kind must last before it raises an alert.",
         (({"kind": kind}, KINDS[kind].minutes * 60) for kind in found),
     )
-    # A gauge can raise an alert before the checks have the finding, so all kinds are listed.
     yield (
         "pgregent_finding_info",
-        "The texts of the alert about each kind of finding.",
-        ((texts, 1) for texts in alert_texts(manual)),
+        "The texts of the alert about each kind of finding that could raise one now.",
+        ((texts, 1) for texts in alert_texts(alerting_kinds(node), manual)),
     )
     yield (
         "pgregent_finding_ignored",
         "1 for each kind in pgregent.doctor.ignore, except the private ones.",
-        (({"kind": kind}, 1) for kind in sorted({*node.ignored_kinds}) if not KINDS[kind].private),
+        (({"kind": kind}, 1) for kind in sorted(PUBLIC_KINDS.keys() & node.ignored_kinds)),
     )
     yield (
         "pgregent_peer_up",

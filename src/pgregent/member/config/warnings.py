@@ -23,6 +23,7 @@ from pgregent.member.config.yaml_document import (
     Keys,
     is_secret,
 )
+from pgregent.member.health.finding_kinds import why_not_ignored
 from pgregent.postgres.conf import hba
 
 _MD5_WARNINGS_MAX = 10
@@ -45,6 +46,7 @@ def file_warnings(document: Document, config: AgentConfig) -> tuple[Finding, ...
         *_tags(document, config),
         *_site(document, config),
         *_drill(document, config),
+        *_ignored_kinds(document, config),
         *_fast_timing(document, config),
         *_without_key(document, config),
     ]
@@ -127,6 +129,13 @@ def _drill(document: Document, config: AgentConfig) -> Iterator[Finding]:
     if config.pgregent.drill:
         text = "`pgregent drill` may kill and freeze this member: use only on a staging cluster"
         yield document.finding(("pgregent", "drill"), text)
+
+
+def _ignored_kinds(document: Document, config: AgentConfig) -> Iterator[Finding]:
+    """Warn of each entry of `pgregent.doctor.ignore` that has no effect."""
+    for kind in config.pgregent.doctor.ignore:
+        if text := why_not_ignored(kind):
+            yield document.finding(("pgregent", "doctor", "ignore"), text)
 
 
 def _fast_timing(document: Document, config: AgentConfig) -> Iterator[Finding]:

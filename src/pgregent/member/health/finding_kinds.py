@@ -565,11 +565,6 @@ BY_SUBJECT = {
             remedy="renew it; see docs/security.md#renew-certificates",
             detail="within 30 days; critical within one",
         ),
-        "certificate_not_loaded": Kind(
-            severity=WARNING,
-            summary="PostgreSQL has not loaded a changed certificate",
-            remedy="run `pgregent reload`; see docs/security.md#renew-certificates",
-        ),
     },
     "DCS": {
         "dcs_unreachable": Kind(
@@ -711,11 +706,18 @@ BY_SUBJECT = {
             remedy="run `pgregent config check` on this member's file; "
             "see docs/troubleshooting.md#an-agent-does-not-start",
         ),
-        "hba_invalid": Kind(
+        "invalid_line": Kind(
             severity=WARNING,
-            summary="pg_hba.conf is invalid",
-            remedy="correct the line, then run `pgregent reload`; "
-            "see docs/configuration.md#who-may-log-in",
+            summary="a line in PostgreSQL's configuration files is invalid, so a reload would fail",
+            details_from="doctor",
+            remedy="correct the line, then run `pgregent reload`; see docs/monitoring.md#probes",
+            detail="in `pg_hba.conf`, or † another file",
+        ),
+        "reload_needed": Kind(
+            severity=WARNING,
+            summary="PostgreSQL has not loaded a changed certificate or configuration file",
+            remedy="run `pgregent reload`; see docs/operations.md#change-the-configuration",
+            detail="for a changed certificate, or † another file",
         ),
         "unsafe_setting": Kind(
             severity=WARNING,
@@ -827,16 +829,6 @@ BY_SUBJECT = {
             summary="the files of a tablespace are missing",
             remedy="check that its disk is mounted; only if its data is lost, `pgregent reinit` "
             "the member; see docs/troubleshooting.md#a-disk-is-missing",
-        ),
-        "reload_would_fail": Kind(
-            severity=WARNING,
-            summary="a reload of PostgreSQL's configuration would fail",
-            remedy="correct the line, then run `pgregent reload`; see docs/monitoring.md#probes",
-        ),
-        "file_not_loaded": Kind(
-            severity=WARNING,
-            summary="a changed file takes effect at the next reload or failover",
-            remedy="run `pgregent reload`; see docs/monitoring.md#probes",
         ),
     },
     "new connections †": {
@@ -1038,6 +1030,16 @@ PRIVATE_KIND = Kind(
 
 KINDS = {name: kind for group in BY_SUBJECT.values() for name, kind in group.items()}
 
+MERGED_INTO = {
+    "certificate_not_loaded": "reload_needed",
+    "file_not_loaded": "reload_needed",
+    "hba_invalid": "invalid_line",
+    "reload_would_fail": "invalid_line",
+}
+"""The kinds of release 0.7 that are part of another kind. Its agents report them, and users may
+still ignore them. That has no effect: the wider kind has a new name, so that nobody ignores more
+than they have chosen."""
+
 OF_PRODUCTION = frozenset(
     {*BY_SUBJECT["archive"], *BY_SUBJECT["[backups](#backups)"]}
     | {"archive_would_fail", "gate_has_rival", "slot_invalidated", "slot_retains_wal"}
@@ -1047,3 +1049,12 @@ OF_PRODUCTION = frozenset(
 )
 """The kinds that a replaced cluster does not report. Its primary is stopped on purpose. Its
 archive, gates and consumers have gone to its successor, and the remedies could harm that."""
+
+
+def why_not_ignored(kind: str) -> str:
+    """Return the warning that ignoring this kind has no effect; empty if it has one."""
+    wider = MERGED_INTO.get(kind)
+    if wider is None:
+        return ""
+    parts = " and ".join(name for name, into in MERGED_INTO.items() if into == wider)
+    return f"{kind} is not ignored: the kind {wider} replaces {parts}, so ignore that instead"

@@ -83,7 +83,7 @@ def test_a_certificate_that_has_changed_since_postgresql_loaded_it() -> None:
         file = replace(CERTIFICATE, key=key, changed_ago=ago)
         return with_facts(cluster, "n2", certificates=(file,))
 
-    assert found(changed(59.0)) == ["warning certificate_not_loaded n2"]
+    assert found(changed(59.0)) == ["warning reload_needed n2"]
     assert found(changed(60.0)) == []
     assert found(changed(59.0, key="restapi.certfile")) == []
     assert found(with_facts(changed(59.0), "n2", server=None)) == []
@@ -126,7 +126,7 @@ def test_files_with_errors_or_warnings() -> None:
     ]
     assert found(with_facts(healthy(), "n2", config_warnings=1)) == ["note config_warnings n2"]
     line = HbaLine(number=3, address="", netmask="", method="", invalid=True)
-    assert found(with_server(healthy(), "n2", hba=(line,))) == ["warning hba_invalid n2"]
+    assert found(with_server(healthy(), "n2", hba=(line,))) == ["warning invalid_line n2"]
 
 
 @pytest.mark.parametrize(

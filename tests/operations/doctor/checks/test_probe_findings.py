@@ -75,8 +75,8 @@ def test_a_pending_restart_is_reported_once() -> None:
 @pytest.mark.parametrize(
     ("results", "expected"),
     [
-        ({"file_errors": ("line 1",)}, "warning reload_would_fail n2"),
-        ({"unloaded_files": ("pg_hba.conf",)}, "warning file_not_loaded n2"),
+        ({"file_errors": ("line 1",)}, "warning invalid_line n2"),
+        ({"unloaded_files": ("pg_hba.conf",)}, "warning reload_needed n2"),
     ],
 )
 def test_a_fault_that_the_catalog_shows(results: dict[str, Any], expected: str) -> None:

@@ -11,14 +11,14 @@ from pydantic import AfterValidator, Field
 from pgregent.member.config.closest_name import did_you_mean
 from pgregent.member.config.sections.base import Lines, Section
 from pgregent.member.config.types import seconds
-from pgregent.member.health.finding_kinds import INTERNAL_ERROR, KINDS
+from pgregent.member.health.finding_kinds import INTERNAL_ERROR, KINDS, MERGED_INTO
 
 
 def _known_kinds(kinds: tuple[str, ...]) -> tuple[str, ...]:
     for kind in kinds:
         if kind == INTERNAL_ERROR:
             raise ValueError(f"no {INTERNAL_ERROR}, because it may hide any risk")
-        if kind not in KINDS:
+        if kind not in KINDS and kind not in MERGED_INTO:
             raise ValueError(
                 f"the kinds that `pgregent doctor` shows in brackets, and {kind!r} is none"
                 f"{did_you_mean(kind, KINDS)}"

@@ -30,7 +30,8 @@ def check_certificates(cluster: Cluster) -> Iterator[Finding]:
             server = facts.server
             if server and file.key in server.settings and file.changed_ago < server.loaded_ago:
                 text = f"{file.key} ({file.path}) has changed, but PostgreSQL uses the old content"
-                yield finding("certificate_not_loaded", name, text)
+                remedy = "run `pgregent reload`; see docs/security.md#renew-certificates"
+                yield finding("reload_needed", name, text, remedy=remedy)
 
 
 def _check_expiry(name: str, file: CertificateFile) -> Iterator[Finding]:
@@ -100,7 +101,11 @@ def check_restarts(cluster: Cluster) -> Iterator[Finding]:
             text = (
                 f"line {line.number} of pg_hba.conf is invalid, so PostgreSQL cannot load the file"
             )
-            yield finding("hba_invalid", name, text)
+            remedy = (
+                "correct the line, then run `pgregent reload`; "
+                "see docs/configuration.md#who-may-log-in"
+            )
+            yield finding("invalid_line", name, text, remedy=remedy)
 
 
 def check_settings(cluster: Cluster) -> Iterator[Finding]:

@@ -32,10 +32,10 @@ def check_starts(cluster: Cluster) -> Iterator[Finding]:
                 yield finding(one.kind, name, one.text, remedy=one.remedy)
     for name, catalog in _catalogs(cluster).items():
         if errors := catalog.file_errors:
-            yield finding("reload_would_fail", name, f"a reload would fail: {format_list(errors)}")
+            yield finding("invalid_line", name, f"a reload would fail: {format_list(errors)}")
         for file in catalog.unloaded_files:
             text = f"{file} has changed, and takes effect at the next reload or failover"
-            yield finding("file_not_loaded", name, text)
+            yield finding("reload_needed", name, text)
 
 
 def start_findings(name: str, probes: Probes) -> Iterator[Finding]:
