@@ -717,6 +717,7 @@ paths:
                 started_at: {type: string, description: "this member's `started_at` in /pgregent/status"}
                 terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
                 trial: {type: boolean, description: "refuse if the running server would not start again, or if it or its standbys could not log in"}
+                accepted: {type: array, items: {type: string}, description: the kinds of the trial's findings that do not refuse}
                 confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
         "202": {description: the operation has started}

@@ -32,6 +32,8 @@ def test_an_obstacle_that_would_block_nothing_is_a_bug() -> None:
     [
         ("adopt file", "server_unsuited", "roles"),
         ("install folder", "host_lacks", "certificate"),
+        ("switch-cluster", "site_not_ready", "lag"),
+        ("upgrade --to /bin", "member_not_ready", "collation_change"),
     ],
 )
 def test_a_command_refuses_other_kinds_and_names_its_own(

@@ -5,7 +5,7 @@ import random
 import click
 
 from pgregent.cli.help_text import Command
-from pgregent.cli.options import confirm, force_option
+from pgregent.cli.options import accept_option, confirm, force_option
 from pgregent.cli.schedule import (
     parse_scheduled,
     schedule_restarts,
@@ -21,6 +21,7 @@ from pgregent.operations.client.members import select_members, with_roles
 from pgregent.operations.client.output import warn
 from pgregent.operations.client.running_work import warn_of_running_work
 from pgregent.operations.client.target import Target, poll_agents_or_fail
+from pgregent.operations.rolling.obstacles import RESTART
 from pgregent.operations.rolling.restart import Pending, fetch_pending_restart, restart_members
 
 
@@ -71,6 +72,7 @@ from pgregent.operations.rolling.restart import Pending, fetch_pending_restart, 
     help="Skip the trial of whether each member would start and log in again. Use it only if "
     "that trial fails for a reason that you know to be harmless.",
 )
+@accept_option(RESTART, "With the agents' key, restart")
 @terminate_option
 @force_option
 def command(
@@ -84,6 +86,7 @@ def command(
     scheduled: str | None,
     timeout: float,
     no_trial: bool,
+    accepted: tuple[str, ...],
     terminate: bool,
     force: bool,
 ) -> None:
@@ -131,6 +134,8 @@ def command(
         conditions = {key: value for key, value in filters.items() if value}
         if no_trial:
             warn("warning: --no-trial has no effect: a scheduled restart is always tried first")
+        if accepted:
+            warn("warning: --accept has no effect: any obstacle cancels a scheduled restart")
         schedule_restarts(target, statuses, members, at, conditions, force=force)
         return
     warn_of_running_work(target, statuses, members)
@@ -144,6 +149,7 @@ def command(
         timeout,
         terminate=terminate,
         trial=not no_trial,
+        accepted=accepted,
         is_filtered=has_condition and members[0] not in names,
     )
 

@@ -3,13 +3,14 @@
 import click
 
 from pgregent.cli.help_text import Command
-from pgregent.cli.options import confirm, force_option
+from pgregent.cli.options import accept_option, confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.core.errors import Refused
+from pgregent.member.health.obstacles import describe
 from pgregent.operations.client.output import listed, say, warn
 from pgregent.operations.client.target import Target
 from pgregent.operations.standby_cluster.switch.check import find_obstacles
-from pgregent.operations.standby_cluster.switch.decisions.obstacles import ACCEPTABLE, LOGICAL_SLOTS
+from pgregent.operations.standby_cluster.switch.decisions.obstacles import LOGICAL_SLOTS, SWITCH
 from pgregent.operations.standby_cluster.switch.decisions.steps import (
     CANCEL,
     Step,
@@ -46,14 +47,7 @@ The upstream has no agents, so stop it yourself now, cleanly and permanently:
     help="A configuration file of the upstream cluster, or its directory of `up` [default: ask "
     "standby_cluster.host at this cluster's REST port].",
 )
-@click.option(
-    "--accept",
-    "accepted",
-    metavar="KIND",
-    type=click.Choice(ACCEPTABLE),
-    multiple=True,
-    help="Switch in spite of the obstacles of this kind, which the check names. Repeatable.",
-)
+@accept_option(SWITCH, "Switch")
 @force_option
 def command(
     target: Target,
@@ -110,15 +104,11 @@ def command(
 def _require_no_obstacle(survey: Survey, accepted: tuple[str, ...]) -> None:
     say("Checking both sites")
     found = find_obstacles(survey)
+    blocking = SWITCH.blocking(found, accepted)
     for one in found:
-        if one.kind in accepted:
-            warn(f"warning: {one.text}")
-    left = [
-        f"{one.text} (or use --accept {one.kind})" if one.kind else one.text
-        for one in found
-        if one.kind not in accepted
-    ]
-    if left:
+        if one not in blocking:
+            warn(f"warning: {describe(one)}")
+    if left := [SWITCH.explain(one) for one in blocking]:
         raise Refused(listed("cannot switch, and nothing was changed:", left), "switch_refused")
 
 

@@ -7,12 +7,13 @@ from pathlib import Path
 import click
 
 from pgregent.cli.help_text import Command
-from pgregent.cli.options import confirm, force_option
+from pgregent.cli.options import accept_option, confirm, force_option
 from pgregent.cli.target import cluster_argument, target_options
 from pgregent.core.errors import Refused
 from pgregent.operations.client.target import Target
-from pgregent.operations.upgrade.client import major, minor, rebuild, rollback, sort_orders
+from pgregent.operations.upgrade.client import major, minor, rebuild, rollback
 from pgregent.operations.upgrade.client.checks import check_members, print_notes
+from pgregent.operations.upgrade.policy import COLLATION_CHANGE, UPGRADE
 lazy from pgregent.postgres.programs import installation
 
 
@@ -64,11 +65,13 @@ lazy from pgregent.postgres.programs import installation
     is_flag=True,
     help="End the sessions that keep a pooler from pausing, instead of giving up.",
 )
+@accept_option(UPGRADE, "Upgrade")
 @click.option(
-    sort_orders.ACCEPT,
+    "--accept-collation-change",
     "accepts_collations",
     is_flag=True,
-    help="Upgrade although indexes will have to be rebuilt. --force does not imply this.",
+    help=f"The same as --accept {COLLATION_CHANGE}: upgrade although indexes will have to be "
+    "rebuilt. --force does not imply this.",
 )
 @force_option
 def command(
@@ -81,6 +84,7 @@ def command(
     rolls_back: bool,
     finish: bool,
     terminate: bool,
+    accepted: tuple[str, ...],
     accepts_collations: bool,
     force: bool,
 ) -> None:
@@ -88,7 +92,7 @@ def command(
 
     Every upgrade begins with the checks of --check, which change nothing. If the new programs'
     C or ICU library may sort text differently, or the new version reads stored text differently,
-    they name the affected indexes and columns, and fail without --accept-collation-change.
+    they name the affected indexes and columns, and fail without --accept collation_change.
 
     For a major version, the primary stops and runs `pg_upgrade --link`, and the standbys link their
     own files. Writes wait meanwhile. The agents do the work, so Ctrl-C does not stop it; without
@@ -108,7 +112,8 @@ def command(
         "--check": check,
         "--keep": keep is not None,
         "--terminate": terminate,
-        sort_orders.ACCEPT: accepts_collations,
+        "--accept": bool(accepted),
+        "--accept-collation-change": accepts_collations,
     }
     if to is None and any(given.values()):
         raise Refused(f"{next(name for name in given if given[name])} needs --to BIN_DIR")
@@ -123,7 +128,8 @@ def command(
     else:
         bin_dir = _bin_dir(target, to)
         notes = rollback.check_kept(target, keep) if keep is not None else []
-        plan = check_members(target, bin_dir, accepts_collations=accepts_collations)
+        accepted += (COLLATION_CHANGE,) if accepts_collations else ()
+        plan = check_members(target, bin_dir, accepted)
         if keep and not plan.is_major:
             raise Refused("--keep is for a major upgrade; --to with the old directory undoes this")
         for note in notes:

@@ -3,6 +3,7 @@
 import asyncio
 import importlib
 import os
+from collections.abc import Collection
 from functools import partial
 
 from aiohttp import web
@@ -111,14 +112,16 @@ class Features:
             upstream=self._upstream,
         )
 
-    async def _check_return(self) -> None:
+    async def _check_return(self, accepted: Collection[str]) -> None:
         await asyncio.to_thread(importlib.import_module, "pgregent.operations.rolling.member_check")
         from pgregent.operations.rolling.member_check import require_return
 
         parts = self._parts
         name = parts.node.state.me.name
         probe = self._examined.probe_restart
-        await require_return(name, probe, parts.node.agents, parts.key, parts.tls)
+        await require_return(
+            name, probe, parts.node.agents, parts.key, parts.tls, accepted=accepted
+        )
 
     def routes(self) -> list[web.RouteDef]:
         """Build the endpoints, and return all routes except the peer channel's. Call this once.

@@ -50,7 +50,7 @@ async def test_a_scheduled_restart_can_be_stopped_during_its_check(change: str) 
     checked = asyncio.Event()
     answers: list[int] = []
 
-    async def check_return() -> None:
+    async def check_return(_: object) -> None:
         if change == "flush":
             answers.append((await client.delete("/restart")).status)
         elif change == "pause":

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pgregent.operations.doctor.probe_results import FailedLogin, Probes
-from pgregent.operations.rolling.obstacles import find_obstacles
+from pgregent.operations.rolling.obstacles import RESTART, UPDATE, find_obstacles
 
 UPSTREAMS = {"a": "", "b": "a", "c": "a"}
 """The primary is `a`. The member `d` does not work."""
@@ -13,7 +13,10 @@ UPSTREAMS = {"a": "", "b": "a", "c": "a"}
 
 def kinds(name: str, probes: Probes, stopping: str, **options: bool) -> list[str]:
     options = {"has_new_programs": False, "switches_over": False, **options}
-    return [one.kind for one in find_obstacles({name: probes}, UPSTREAMS, stopping, **options)]
+    found = list(find_obstacles({name: probes}, UPSTREAMS, stopping, **options))
+    names = [one.kind for one in found]
+    assert found == RESTART.blocking(found) == UPDATE.blocking(found, accepted=names)
+    return names
 
 
 def login(to: str, **changes: Any) -> Probes:

@@ -123,6 +123,17 @@ def test_a_restart_stops_at_the_first_standby_that_does_not_stream(
 
 
 @pytest.mark.usefixtures("impatient")
+def test_the_command_and_the_agent_override_only_the_accepted_kind(
+    strict: ConfiguredCluster,
+) -> None:
+    with expired_password(strict):
+        done, restarted = run(strict, "restart", "n3", "--accept", "start_would_fail")
+        assert (done.exit_code, restarted) == (2, []) and "[login_failed]" in done.stderr
+        done, restarted = run(strict, "restart", "n3", "--accept", "login_failed")
+        assert (done.exit_code, restarted) == (1, ["n3"]), done.output
+
+
+@pytest.mark.usefixtures("impatient")
 def test_a_restart_of_the_primary_fails_if_its_standbys_do_not_return(
     strict: ConfiguredCluster,
 ) -> None:

@@ -140,4 +140,4 @@ def test_a_site_whose_release_stores_data_differently_is_refused(
     old = with_versions(a1=150018)
     old = replace(old, register=replace(old.register, newest_server_version=newest))
     found = obstacles.of_versions(old, with_versions(b1=leader, b2=other))
-    assert [one.kind for one in found] == [obstacles.NEVER] * is_refused
+    assert [one.kind for one in found] == [obstacles.SITE_NOT_READY] * is_refused

@@ -69,6 +69,8 @@ class RestartServer(Request[Started]):
     terminate: bool = False
     trial: bool = False
     """First check that the member would come back."""
+    accepted: tuple[str, ...] = ()
+    """The kinds of that check's findings that do not prevent the restart."""
     confirmed: Situation | None = None
 
 

@@ -5,7 +5,7 @@ As in Patroni, a scheduled restart is lost when the agent exits, and any other r
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -52,17 +52,18 @@ class RestartService:
 
     node: Node
     post: Callable[[Event], None]
-    check_return: Callable[[], Awaitable[None]] | None = None
+    check_return: Callable[[Collection[str]], Awaitable[None]] | None = None
     flush_keys: Callable[[], Awaitable[None]] | None = None
     announce: Callable[[Announce], None] = lambda _: None
     _scheduled: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def require_return(self) -> None:
-        """Raise Refused if a restart of the running server is predicted to fail. This takes
-        seconds, so check its other conditions afterwards."""
+    async def require_return(self, accepted: Collection[str] = ()) -> None:
+        """Raise Refused if a restart of the running server is predicted to fail, for another
+        reason than the `accepted` kinds. This takes seconds, so check its other conditions
+        afterwards."""
         state = self.node.state
         if self.check_return is not None and state.running and not restart_refusal(state):
-            await self.check_return()
+            await self.check_return(accepted)
 
     def restart(self, *, ends_sessions: bool = False) -> None:
         """Start a restart of PostgreSQL. Raises Refused."""

@@ -4,15 +4,11 @@ They reveal faults that would otherwise show only after a restart or a failover.
 `Probes` and its parts are JSON that other releases read (see `core.codec`).
 """
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from pgregent.common.ports.unchecked import Unchecked
 from pgregent.core.types.unapplied import Unapplied
-
-CROWDED = re.compile("max_wal_senders|too many")
-"""Matches the error of a login that has found no free connection."""
 
 IN_CATALOG = "ALTER ROLE"
 """The source of a setting that is in no file."""

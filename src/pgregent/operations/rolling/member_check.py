@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import ssl
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 
 from pgregent.common.client.statuses import Statuses, fetch_statuses
@@ -13,7 +13,7 @@ from pgregent.operations.doctor.examine import ask_for_probes
 from pgregent.operations.doctor.gather import attempt
 from pgregent.operations.doctor.probe_results import FailedLogin, Probes
 from pgregent.operations.rolling.obstacles import (
-    NO_TRIAL,
+    RESTART,
     find_obstacles,
     refuse_obstacles,
     upstreams_of,
@@ -31,10 +31,12 @@ async def require_return(
     agents: Mapping[str, tuple[str, int]],
     key: Key,
     tls: ssl.SSLContext | None,
+    *,
+    accepted: Collection[str],
 ) -> None:
     """Raise Refused if member `name` would not start again, or if it or a standby that streams
     from it could not log in. What cannot be tried predicts nothing. `probe_own` takes its time
-    limit."""
+    limit. `accepted` are the kinds of obstacles that the operator overrides."""
     before = await fetch_statuses(agents, tls)
     upstreams = upstreams_of(before.by_node)
 
@@ -59,7 +61,7 @@ async def require_return(
     obstacles = find_obstacles(
         probes, {name: "", **upstreams}, [name], has_new_programs=False, switches_over=False
     )
-    refuse_obstacles(list(obstacles), "restart", NO_TRIAL)
+    refuse_obstacles(obstacles, "restart", RESTART, accepted)
 
 
 def _of_steady_servers(

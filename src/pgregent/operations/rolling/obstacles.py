@@ -1,17 +1,22 @@
 """Decides from `doctor`'s probes whether a member that works would come back after its turn."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from pgregent.common.messages.status import Status
+from pgregent.common.utilities.login_errors import CROWDED
 from pgregent.core.errors import Refused
 from pgregent.member.health.findings import Finding
+from pgregent.member.health.obstacles import Policy, describe
 from pgregent.operations.doctor.checks.readiness import login_finding, start_findings
-from pgregent.operations.doctor.probe_results import CROWDED, FailedLogin, Probes
+from pgregent.operations.doctor.probe_results import FailedLogin, Probes
 from pgregent.operations.rolling.readiness import works
 
-NO_TRIAL = "`pgregent restart --no-trial` with the agents' key skips this test"
+_START_WOULD_FAIL = "start_would_fail"
+_KINDS = (_START_WOULD_FAIL, "tablespace_missing", "login_failed")
+RESTART = Policy(firm=(), acceptable=_KINDS)
+UPDATE = Policy(firm=_KINDS)
 _EXHAUSTED = re.compile(
     "could not fork|error response during SSL exchange|out of (shared )?memory|Too many open files"
 )
@@ -28,16 +33,25 @@ def upstreams_of(statuses: Mapping[str, Status | None]) -> dict[str, str]:
     }
 
 
-def refuse_obstacles(found: Sequence[Finding], change: str, override: str = "") -> None:
-    """Raise Refused if there is an obstacle to the change, which is a noun such as "restart"."""
-    if not found:
+def refuse_obstacles(
+    found: Iterable[Finding], change: str, policy: Policy, accepted: Collection[str]
+) -> None:
+    """Raise Refused if a finding blocks the change, which is a noun such as "restart"."""
+    if not (blocking := policy.blocking(found, accepted)):
         return
-    lines = [f"{one.member}: {one.text}; {one.remedy}" for one in found]
-    text = "\n".join([*lines, override] if override else lines)
-    would_start = all(one.kind != "start_would_fail" for one in found)
+    lines = [describe(one) for one in blocking]
+    kinds = list(dict.fromkeys(one.kind for one in blocking))
+    # The web page and the REST API show this too, so the options come with their command.
+    if all(map(policy.is_acceptable, kinds)):
+        options = " ".join(f"--accept {kind}" for kind in kinds)
+        lines.append(
+            f"with the agents' key, `pgregent restart {options}` overrides this, and --no-trial "
+            "skips the whole test"
+        )
+    text = "\n".join(lines)
     raise Refused(
         f"a member would not come back, so the {change} has not begun: {text}",
-        found[0].kind if would_start else "would_not_start",
+        "would_not_start" if _START_WOULD_FAIL in kinds else kinds[0],
     )
 
 

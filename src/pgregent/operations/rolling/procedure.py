@@ -9,12 +9,18 @@ from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import code_of
+from pgregent.member.health.obstacles import Policy
 from pgregent.operations.client.follow import IdleClock, require_commits
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents, poll_agents_or_fail
 from pgregent.operations.doctor.examine import ask_for_probes
 from pgregent.operations.rolling import readiness
-from pgregent.operations.rolling.obstacles import find_obstacles, refuse_obstacles, upstreams_of
+from pgregent.operations.rolling.obstacles import (
+    UPDATE,
+    find_obstacles,
+    refuse_obstacles,
+    upstreams_of,
+)
 
 RETURN_S = 60.0
 CATCH_UP_S = 600.0
@@ -38,8 +44,9 @@ class RollingChange:
     switches_over: bool = False
     """True if the leader hands over to a standby instead of keeping its role."""
     asks_for_probes: bool = True
-    override: str = ""
-    """Says how to skip the probes."""
+    policy: Policy = UPDATE
+    accepted: Collection[str] = ()
+    """The kinds of obstacles that the operator overrides."""
     is_for_chosen_member: bool = False
     """True if the operator has chosen a single member, which stops whatever the others do."""
 
@@ -116,7 +123,7 @@ class _Procedure:
             has_new_programs=change.has_new_programs,
             switches_over=change.switches_over and _leader(self._first) in self._left,
         )
-        refuse_obstacles(list(obstacles), change.name, change.override)
+        refuse_obstacles(obstacles, change.name, change.policy, change.accepted)
 
     def _take_turn(self, names: list[str]) -> None:
         def next_member(statuses: Statuses) -> str:

@@ -15,7 +15,7 @@ from pgregent.operations.client.members import require_status
 from pgregent.operations.client.outcomes import has_restarted
 from pgregent.operations.client.output import say, warn
 from pgregent.operations.client.target import Target, poll_agents
-from pgregent.operations.rolling.obstacles import NO_TRIAL
+from pgregent.operations.rolling.obstacles import RESTART
 from pgregent.operations.rolling.procedure import RollingChange, roll
 
 _APPLY_TIMEOUT_S = 30.0
@@ -35,6 +35,7 @@ def restart_members(
     *,
     terminate: bool,
     trial: bool,
+    accepted: tuple[str, ...] = (),
     is_filtered: bool = False,
 ) -> None:
     """Restart `members` in turn. A standby that lowers a limit has a turn after the primary.
@@ -59,7 +60,14 @@ def restart_members(
         seen = now if restarted and includes_leader else statuses
         confirmed = Situation.of(seen.judged, name)
         restart_member(
-            target, name, status, limit, terminate=terminate, trial=trial, confirmed=confirmed
+            target,
+            name,
+            status,
+            limit,
+            terminate=terminate,
+            trial=trial,
+            accepted=accepted,
+            confirmed=confirmed,
         )
         restarted.append(name)
         return True
@@ -69,7 +77,8 @@ def restart_members(
         apply=restart,
         how_to_continue=lambda left: f"correct that, then run `pgregent restart {' '.join(left)}`",
         asks_for_probes=trial,
-        override=NO_TRIAL,
+        policy=RESTART,
+        accepted=accepted,
         is_for_chosen_member=len(members) == 1 and not is_filtered,
     )
     roll(lambda: target, change, first, after_primary)
@@ -146,6 +155,7 @@ def restart_member(
     *,
     terminate: bool = False,
     trial: bool = False,
+    accepted: tuple[str, ...] = (),
     confirmed: Situation | None = None,
 ) -> None:
     """Restart a member's PostgreSQL, and wait for it. `before` is the member's status."""
@@ -154,6 +164,7 @@ def restart_member(
         started_at=before.started_at,
         terminate=terminate,
         trial=trial,
+        accepted=accepted if trial else (),
         confirmed=confirmed,
     )
     target.ask(name, request, ACCEPT_TIMEOUT_S)

@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 
 from pgregent.core.errors import Refused
+from pgregent.member.health.findings import Finding, finding
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.comparison.client import pending_restart, successors
 from pgregent.operations.standby_cluster.decisions.readiness import (
-    HARMS_CLIENTS,
     NOT_CHECKED,
+    TAKEOVER,
     Lag,
-    Shortfall,
     Successor,
     find_shortfalls,
 )
@@ -23,15 +23,15 @@ _ANSWER_S = UPSTREAM_S + 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Readiness:
-    shortfalls: tuple[Shortfall, ...]
+    shortfalls: tuple[Finding, ...]
     lag: Lag
     program: str = ""
     """What runs the upstream; see `UpstreamFacts`."""
 
     @property
-    def obstacles(self) -> list[Shortfall]:
+    def obstacles(self) -> list[Finding]:
         """What clients would miss after a promotion, and what could not be checked."""
-        return [one for one in self.shortfalls if one.kind in (*HARMS_CLIENTS, NOT_CHECKED)]
+        return TAKEOVER.blocking(self.shortfalls)
 
 
 def check_readiness(target: Target) -> Readiness:
@@ -64,10 +64,10 @@ def check_readiness(target: Target) -> Readiness:
     return Readiness(shortfalls=shortfalls, lag=upstream.lag, program=upstream.program)
 
 
-def _not_checked(member: str, why: str) -> Shortfall:
-    return Shortfall(
-        kind=NOT_CHECKED,
-        member=member,
-        text=f"could not compare it with the upstream: {why}",
+def _not_checked(member: str, why: str) -> Finding:
+    return finding(
+        NOT_CHECKED,
+        member,
+        f"could not compare it with the upstream: {why}",
         remedy="run the command again once `pgregent list` shows this member as streaming",
     )

@@ -10,6 +10,7 @@ from pgregent.operations.upgrade.check import sort_orders
 from pgregent.operations.upgrade.check.report import Report, SortOrders
 from pgregent.operations.upgrade.client import checks
 from pgregent.operations.upgrade.client.sort_orders import describe, script, unrepaired
+from pgregent.operations.upgrade.policy import COLLATION_CHANGE
 from pgregent.postgres.collations.model import (
     BUILTIN,
     ICU,
@@ -140,7 +141,7 @@ def judge_affected(*collations: Collation, found: Affected) -> SortOrders:
 
 def test_postgresqls_own_changes_are_repaired_beside_those_of_the_default_collation() -> None:
     found = judge_affected(replace(KEY, name=""), found=affected(indexes=1))
-    plan = checks.judge({"a": report(found)}, "/bin", accepts_collations=True)
+    plan = checks.judge({"a": report(found)}, "/bin", [COLLATION_CHANGE])
     rebuilt = [f"REINDEX INDEX {name};" for name in ("first", "second", "i0")]
     assert script(plan.changed_collations, is_recorded=True)[2:-1] == rebuilt
     many = judge_affected(found=affected(indexes=30)).changed
@@ -150,7 +151,7 @@ def test_postgresqls_own_changes_are_repaired_beside_those_of_the_default_collat
 def test_columns_alone_need_the_flag_and_are_all_named_because_nothing_records_them() -> None:
     found = judge_affected(found=affected(indexes=0, columns=30))
     with pytest.raises(Refused):
-        checks.judge({"a": report(found)}, "/bin", accepts_collations=False)
+        checks.judge({"a": report(found)}, "/bin", [])
     assert found.question and not script(found.changed, is_recorded=True)
     assert unrepaired(found.changed)[0].count("t.c") == 30
 
@@ -177,7 +178,7 @@ def test_the_flag_accepts_only_a_change_after_which_all_hosts_agree(
     reports = {"a": report(judge(KEY)), "b": standby}
     if is_refused:
         with pytest.raises(Refused):
-            checks.judge(reports, "/bin", accepts_collations=accepts)
+            checks.judge(reports, "/bin", [COLLATION_CHANGE] * accepts)
     else:
-        plan = checks.judge(reports, "/bin", accepts_collations=accepts)
+        plan = checks.judge(reports, "/bin", [COLLATION_CHANGE] * accepts)
         assert [one.indexes for one in plan.changed_collations] == [["first", "second"]]

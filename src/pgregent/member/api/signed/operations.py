@@ -101,7 +101,7 @@ class SignedOperations:
 
     async def _restart(self, request: RestartServer) -> Started:
         if request.trial:
-            await self.restarts.require_return()
+            await self.restarts.require_return(request.accepted)
         self._require_current(request.confirmed)
         require_same_run(self.node.state, request.started_at)
         self.restarts.restart(ends_sessions=request.terminate)

@@ -73,9 +73,7 @@ def check_upstream(cluster: Cluster) -> Iterator[Finding]:
         if name == cluster.leader or not cluster.is_never_promoted(name)
     }
     hosts = {member.host for member in cluster.members}
-    severity = "" if upstream.has_host else NOTE
-    for one in find_shortfalls(upstream, successors, hosts):
-        yield finding(one.kind, one.member, one.text, severity, one.remedy)
+    yield from find_shortfalls(upstream, successors, hosts)
 
 
 def check_lag(cluster: Cluster) -> Iterator[Finding]:

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.ports.unchecked import Unchecked
+from pgregent.common.utilities.login_errors import CROWDED
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.server.server_config import ServerConfig
-from pgregent.operations.doctor.probe_results import CROWDED, FailedLogin
+from pgregent.operations.doctor.probe_results import FailedLogin
 from pgregent.postgres.connections import sql
 from pgregent.postgres.queries.roles import REWIND_FUNCTIONS
 

@@ -9,6 +9,9 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
+from pgregent.member.health.finding_kinds import NOTE
+from pgregent.member.health.findings import Finding, finding
+from pgregent.member.health.obstacles import Policy
 from pgregent.operations.comparison.decisions.proxy_access import find_gap
 from pgregent.operations.comparison.decisions.setup import HBA, IDENT, Setup
 from pgregent.operations.comparison.decisions.with_upstream import UpstreamComparison
@@ -21,6 +24,8 @@ SLOT_UNSAFE = "upstream_slot_unsafe"
 DIFFERS = "upstream_differs"
 HARMS_CLIENTS = (ACCESS_MISSING, SETTING_DIFFERS, SLOT_NOT_COPIED)
 """The kinds of shortfalls that clients would notice after a promotion."""
+TAKEOVER = Policy(firm=(*HARMS_CLIENTS, NOT_CHECKED))
+"""What keeps a standby cluster from being ready to take its upstream's place."""
 
 PGREGENT = "pgregent"
 PATRONI = "patronictl"
@@ -89,19 +94,9 @@ class Successor:
     """False for a nostream standby. It never has copies, and a promotion prefers one that has."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Shortfall:
-    """`kind` is that of a finding, and `member` is None if it concerns the whole cluster."""
-
-    kind: str
-    member: str | None = None
-    text: str
-    remedy: str
-
-
 def find_shortfalls(
     upstream: UpstreamFacts, successors: Mapping[str, Successor], hosts: Collection[str]
-) -> Iterator[Shortfall]:
+) -> Iterator[Finding]:
     """Compare each successor with the upstream. `hosts` are those of the standby cluster."""
     if upstream.setup is None:
         yield _not_checked(upstream)
@@ -118,26 +113,25 @@ def find_shortfalls(
         yield from _check_streaming_slot(upstream.streaming_slot, upstream.program)
 
 
-def _not_checked(upstream: UpstreamFacts) -> Shortfall:
+def _not_checked(upstream: UpstreamFacts) -> Finding:
     text = "the upstream's access rules, settings and logical slots were not compared: "
     if not upstream.has_host:
-        return Shortfall(
-            kind=NOT_CHECKED,
-            text=text + "this cluster follows only its archive",
-            remedy="compare them yourself, or run `pgregent edit-config --set "
-            "standby_cluster.host=HOSTS`",
+        remedy = (
+            "compare them yourself, or run `pgregent edit-config --set standby_cluster.host=HOSTS`"
         )
-    return Shortfall(
-        kind=NOT_CHECKED,
-        text=text + upstream.failure,
-        remedy="check that the upstream runs, and that its pg_hba admits the superuser from this "
-        "cluster's hosts to the database postgres",
+        return finding(
+            NOT_CHECKED, None, f"{text}this cluster follows only its archive", NOTE, remedy
+        )
+    remedy = (
+        "check that the upstream runs, and that its pg_hba admits the superuser from this "
+        "cluster's hosts to the database postgres"
     )
+    return finding(NOT_CHECKED, None, text + upstream.failure, remedy=remedy)
 
 
-def _differences(compared: UpstreamComparison, pending: Collection[str]) -> Iterator[Shortfall]:
-    def shortfall(kind: str, text: str, remedy: str) -> Shortfall:
-        return Shortfall(kind=kind, member=compared.member, text=text, remedy=remedy)
+def _differences(compared: UpstreamComparison, pending: Collection[str]) -> Iterator[Finding]:
+    def shortfall(kind: str, text: str, remedy: str) -> Finding:
+        return finding(kind, compared.member, text, remedy=remedy)
 
     differences = compared.differences()
     for one in differences:
@@ -155,7 +149,7 @@ def _differences(compared: UpstreamComparison, pending: Collection[str]) -> Iter
             yield shortfall(DIFFERS, f"{name} {compared.describe_extra(surplus)}", remedy)
 
 
-def _not_copied(slot: LogicalSlot, member: str) -> Shortfall:
+def _not_copied(slot: LogicalSlot, member: str) -> Finding:
     keys = {"type": "logical", "database": slot.database, "plugin": slot.plugin}
     remedy = (
         f"{_edit_slot(PGREGENT, slot.name, keys)}, which restarts each member once; if nobody "
@@ -164,12 +158,12 @@ def _not_copied(slot: LogicalSlot, member: str) -> Shortfall:
     if slot.is_listed:
         remedy = "wait until the agent has copied it; `pgregent why` says what prevents that"
     text = f"a promotion would lose the upstream's logical slot {slot.name}"
-    return Shortfall(kind=SLOT_NOT_COPIED, member=member, text=text, remedy=remedy)
+    return finding(SLOT_NOT_COPIED, member, text, remedy=remedy)
 
 
-def _check_streaming_slot(slot: StreamingSlot, program: str) -> Iterator[Shortfall]:
-    def shortfall(text: str, remedy: str) -> Shortfall:
-        return Shortfall(kind=SLOT_UNSAFE, text=text, remedy=f"on the upstream, {remedy}")
+def _check_streaming_slot(slot: StreamingSlot, program: str) -> Iterator[Finding]:
+    def shortfall(text: str, remedy: str) -> Finding:
+        return finding(SLOT_UNSAFE, None, text, remedy=f"on the upstream, {remedy}")
 
     create = f"SELECT pg_create_physical_replication_slot('{slot.name}', true)"
     if not slot.exists:

@@ -3,17 +3,18 @@
 from collections.abc import Iterator
 
 from pgregent.common.messages.operations import FindUnloggedTables
+from pgregent.member.health.findings import Finding
 from pgregent.member.server.slots.logical_rules import TABLE_SYNC_SLOT
 from pgregent.operations.standby_cluster.decisions.readiness import PGREGENT
 from pgregent.operations.standby_cluster.readiness import check_readiness
 from pgregent.operations.standby_cluster.switch.decisions import obstacles
 from pgregent.operations.standby_cluster.switch.decisions.changes import addresses
-from pgregent.operations.standby_cluster.switch.decisions.obstacles import NEVER, Obstacle
+from pgregent.operations.standby_cluster.switch.decisions.obstacles import SITE_NOT_READY, SWITCH
 from pgregent.operations.standby_cluster.switch.messages import FindUpstreamUnlogged, LookAround
 from pgregent.operations.standby_cluster.switch.survey import ANSWER_S, Reading, Survey, ask_each
 
 
-def find_obstacles(survey: Survey) -> list[Obstacle]:
+def find_obstacles(survey: Survey) -> list[Finding]:
     """Raises Refused, Unavailable."""
     situation = survey.situation
     new = survey.new
@@ -21,7 +22,7 @@ def find_obstacles(survey: Survey) -> list[Obstacle]:
     found = [*_unanswered(failures), *obstacles.of_new_site(situation.new)]
     if situation.old is not None:
         found += obstacles.of_old_site(situation.old, situation.new)
-    if any(one.kind == NEVER for one in found):
+    if any(one.kind == SITE_NOT_READY for one in found):
         return found  # The other checks need both leaders.
     readiness = check_readiness(new.target)
     found += obstacles.of_shortfalls(readiness.obstacles, new.site)
@@ -34,18 +35,20 @@ def find_obstacles(survey: Survey) -> list[Obstacle]:
         found += obstacles.of_table_copies(sorted(filter(TABLE_SYNC_SLOT.fullmatch, slots)))
     elif readiness.program == PGREGENT:
         found.append(
-            Obstacle(kind=NEVER, text=f"pgregent runs the upstream, but {situation.why_no_old}")
+            SWITCH.obstacle(
+                SITE_NOT_READY, f"pgregent runs the upstream, but {situation.why_no_old}"
+            )
         )
-    if not any(one.kind == NEVER for one in found):
+    if not any(one.kind == SITE_NOT_READY for one in found):
         found += _unlogged(new, old)
     return found
 
 
-def _unanswered(failures: dict[str, str]) -> Iterator[Obstacle]:
+def _unanswered(failures: dict[str, str]) -> Iterator[Finding]:
     for name, why in sorted(failures.items()):
-        yield Obstacle(kind=NEVER, text=f"could not ask {name}: {why}")
+        yield SWITCH.obstacle(SITE_NOT_READY, f"could not ask {name}: {why}")
 
 
-def _unlogged(new: Reading, old: Reading | None) -> Iterator[Obstacle]:
+def _unlogged(new: Reading, old: Reading | None) -> Iterator[Finding]:
     asked, request = (old, FindUnloggedTables()) if old else (new, FindUpstreamUnlogged())
     return obstacles.of_unlogged(asked.target.ask(asked.site.leader, request, ANSWER_S))

@@ -2,7 +2,7 @@
 
 import math
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pgregent.common.client.client import ANSWER_S
@@ -12,12 +12,14 @@ from pgregent.core.errors import Refused
 from pgregent.core.minor_releases import old_release_refusal
 from pgregent.core.reasons import code_of
 from pgregent.member.config.types import version_number
+from pgregent.member.health.findings import Finding
 from pgregent.operations.client.output import Steps, listed, say
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.jobs.follower import Follower
 from pgregent.operations.upgrade.check.report import ChangedCollation, Report
 from pgregent.operations.upgrade.client import sort_orders
 from pgregent.operations.upgrade.messages import CancelCheck, CheckUpgrade
+from pgregent.operations.upgrade.policy import MEMBERS_DIFFER, UPGRADE, blocker
 
 _OVERHEAD_S = 3.0
 """Seconds of downtime besides pg_upgrade: the shutdown, the standbys' links, and the start."""
@@ -36,11 +38,11 @@ class UpgradePlan:
     changed_collations: tuple[ChangedCollation, ...]
 
 
-def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = False) -> UpgradePlan:
+def check_members(target: Target, bin_dir: str, accepted: Collection[str] = ()) -> UpgradePlan:
     """Check all members, and return the plan. Raises Refused with every obstacle, Unavailable."""
     statuses = poll_agents_or_fail(target)
-    if unfit := [why for name, s in statuses.by_node.items() if (why := _why_unfit(name, s))]:
-        raise _blocked(unfit)
+    unfit = (_why_unfit(name, status) for name, status in statuses.by_node.items())
+    _refuse_obstacles(map(blocker, filter(None, unfit)), accepted)
     run = secrets.token_hex(8)
     requests = {
         name: CheckUpgrade(run=run, bin_dir=bin_dir, started_at=status.started_at)
@@ -53,7 +55,7 @@ def check_members(target: Target, bin_dir: str, *, accepts_collations: bool = Fa
     with jobs.on_interrupt(requests, CancelCheck(run=run)):
         reports = jobs.run_all(requests)
     _refuse_downgrade(statuses, reports, bin_dir)
-    plan = judge(reports, bin_dir, accepts_collations=accepts_collations)
+    plan = judge(reports, bin_dir, accepted)
     best = statuses.judged
     if not plan.is_major and statuses.primary in plan.members and not best.candidates:
         say(f"The primary will restart instead of switching over: {best.succession}")
@@ -82,31 +84,22 @@ def _why_unfit(name: str, status: Status | None) -> str:
     return ""
 
 
-def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bool) -> UpgradePlan:
+def judge(reports: Mapping[str, Report], bin_dir: str, accepted: Collection[str]) -> UpgradePlan:
     """Print what the members have found. Raises Refused if that prevents the upgrade."""
-    blockers = _merged({name: _firm_blockers(report) for name, report in reports.items()})
+    of_members = _merged({name: _firm_blockers(report) for name, report in reports.items()})
     notes = _merged({name: report.notes for name, report in reports.items()})
     first = next(iter(reports.values()))
-    if not blockers and len({r.version for r in reports.values()}) > 1:
-        found = ", ".join(f"{r.version} on {name}" for name, r in reports.items())
-        blockers.append(f"{bin_dir} contains {found}: install the same version on every host")
-    with_checksums = [name for name, r in reports.items() if r.checksums]
-    if not blockers and first.is_major and 0 < len(with_checksums) < len(reports):
-        blockers.append(
-            f"only {', '.join(with_checksums)} use data checksums: make all members alike with "
-            "pg_checksums, or `pgregent reinit`"
-        )
     changed = sort_orders.merged(reports)
     affected = sort_orders.describe(changed)
-    if not blockers and (first.is_major or affected):
-        blockers += sort_orders.disagreements(reports)
+    # A member with an obstacle has ended its check early, so its report cannot be compared.
+    found = [*map(blocker, of_members)] or [*_differences(reports, bin_dir)]
+    if not found and (first.is_major or affected):
+        found += sort_orders.disagreements(reports)
     print_notes(notes)
     if affected:
         say(listed("The new programs may sort or read text differently:", affected))
-        if not accepts_collations:
-            blockers += sort_orders.questions(changed)
-    if blockers:
-        raise _blocked(blockers)
+        found += sort_orders.questions(changed)
+    _refuse_obstacles(found, accepted)
     members = tuple(n for n, r in reports.items() if r.running != r.version or r.moves)
     plan = UpgradePlan(
         version=first.version,
@@ -126,6 +119,21 @@ def judge(reports: Mapping[str, Report], bin_dir: str, *, accepts_collations: bo
     else:
         say(f"Ready to restart {', '.join(members)} with PostgreSQL {plan.version}")
     return plan
+
+
+def _differences(reports: Mapping[str, Report], bin_dir: str) -> Iterator[Finding]:
+    """Report members that differ in their new version, or else in their checksums."""
+    with_checksums = [name for name, r in reports.items() if r.checksums]
+    if len({r.version for r in reports.values()}) > 1:
+        found = ", ".join(f"{r.version} on {name}" for name, r in reports.items())
+        text = f"{bin_dir} contains {found}: install the same version on every host"
+        yield UPGRADE.obstacle(MEMBERS_DIFFER, text)
+    elif next(iter(reports.values())).is_major and 0 < len(with_checksums) < len(reports):
+        text = (
+            f"only {', '.join(with_checksums)} use data checksums: make all members alike with "
+            "pg_checksums, or `pgregent reinit`"
+        )
+        yield UPGRADE.obstacle(MEMBERS_DIFFER, text)
 
 
 def _firm_blockers(report: Report) -> list[str]:
@@ -148,5 +156,6 @@ def _merged(by_member: Mapping[str, Sequence[str]]) -> list[str]:
     return [f"{', '.join(members)}: {text}" for text, members in names.items()]
 
 
-def _blocked(blockers: Sequence[str]) -> Refused:
-    return Refused(listed("cannot upgrade; nothing was changed:", blockers), "upgrade_blocked")
+def _refuse_obstacles(found: Iterable[Finding], accepted: Collection[str]) -> None:
+    if lines := [UPGRADE.explain(one) for one in UPGRADE.blocking(found, accepted)]:
+        raise Refused(listed("cannot upgrade; nothing was changed:", lines), "upgrade_blocked")

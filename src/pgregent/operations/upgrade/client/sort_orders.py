@@ -4,9 +4,10 @@ its indexes. It uses no I/O."""
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from pgregent.member.health.findings import Finding
 from pgregent.operations.upgrade.check.report import ChangedCollation, Report
+from pgregent.operations.upgrade.policy import COLLATION_CHANGE, MEMBERS_DIFFER, UPGRADE
 
-ACCEPT = "--accept-collation-change"
 _LISTED = 20
 _REBUILD_RECORDED = (
     "SELECT pg_catalog.format('REINDEX INDEX %s', oid::pg_catalog.regclass) "
@@ -42,23 +43,24 @@ def unrepaired(changed: Sequence[ChangedCollation]) -> list[str]:
     return [f'database "{one.database}": {", ".join(one.unrepaired)}' for one in found]
 
 
-def questions(changed: Sequence[ChangedCollation]) -> Iterator[str]:
+def questions(changed: Sequence[ChangedCollation]) -> Iterator[Finding]:
     """Name the reasons for which the upgrade needs the operator's consent."""
     if any(one.text and not one.built_by for one in changed):
-        yield (
+        text = (
             "with a changed collation, indexes miss rows and accept duplicates until they are "
-            "rebuilt: use programs with the same C and ICU libraries, or pass "
-            f"{ACCEPT}, and rebuild the indexes afterwards"
+            "rebuilt after the upgrade: use programs with the same C and ICU libraries"
         )
+        yield UPGRADE.obstacle(COLLATION_CHANGE, text)
     if any(one.built_by for one in changed):
-        yield (
+        text = (
             "the new version of PostgreSQL reads some stored text differently, so queries can miss "
-            f"rows: pass {ACCEPT}, and afterwards rebuild the named indexes, and compute the named "
-            "columns again, which REINDEX does not repair"
+            "rows until you rebuild the named indexes after the upgrade, and compute the named "
+            "columns again, which REINDEX does not repair: stay on this version"
         )
+        yield UPGRADE.obstacle(COLLATION_CHANGE, text)
 
 
-def disagreements(reports: Mapping[str, Report]) -> Iterator[str]:
+def disagreements(reports: Mapping[str, Report]) -> Iterator[Finding]:
     """Name the locales that the hosts would sort differently. No rebuild can repair that."""
     by_locale: dict[str, dict[str, str]] = {}
     for name, report in reports.items():
@@ -67,10 +69,11 @@ def disagreements(reports: Mapping[str, Report]) -> Iterator[str]:
     for locale, versions in by_locale.items():
         if len(set(versions.values())) > 1:
             found = ", ".join(f"{v or 'none'} on {name}" for name, v in versions.items())
-            yield (
+            text = (
                 f"the collation {locale} would have the version {found}: install the same C and "
                 "ICU libraries on every host"
             )
+            yield UPGRADE.obstacle(MEMBERS_DIFFER, text)
 
 
 def script(changed: Sequence[ChangedCollation], *, is_recorded: bool) -> list[str]:

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from pgregent.common.utilities.login_errors import CROWDED
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.doctor.probe_results import CROWDED
 from pgregent.operations.upgrade.steps import facts
 from pgregent.postgres.connections import sql
 from pgregent.postgres.needs import settings

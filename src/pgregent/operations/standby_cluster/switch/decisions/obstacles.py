@@ -2,7 +2,7 @@
 rules, settings and logical slots."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 from typing import Any
 
 from pgregent.common.ports.postgres import UnloggedTables
@@ -11,6 +11,8 @@ from pgregent.core.types import problem_kinds as kinds
 from pgregent.core.types.cluster_switch import Phase
 from pgregent.core.types.gate_status import GateStatus
 from pgregent.core.types.register import FINISHED
+from pgregent.member.health.findings import Finding
+from pgregent.member.health.obstacles import Policy
 from pgregent.operations.standby_cluster.decisions import readiness
 from pgregent.operations.standby_cluster.switch.decisions.answers import Surroundings
 from pgregent.operations.standby_cluster.switch.decisions.changes import listed_slots
@@ -26,13 +28,14 @@ LAG = "lag"
 ARCHIVE = "archive"
 WAY_BACK = "way_back"
 UNWELL = "unwell"
-ACCEPTABLE = (
-    *(ACCESS_RULES, SETTINGS, LOGICAL_SLOTS, PHYSICAL_SLOTS, GATES, UNLOGGED_TABLES),
-    *(LAG, ARCHIVE, WAY_BACK, UNWELL),
+SITE_NOT_READY = "site_not_ready"
+SWITCH = Policy(
+    firm=(SITE_NOT_READY,),
+    acceptable=(
+        *(ACCESS_RULES, SETTINGS, LOGICAL_SLOTS, PHYSICAL_SLOTS, GATES, UNLOGGED_TABLES),
+        *(LAG, ARCHIVE, WAY_BACK, UNWELL),
+    ),
 )
-"""The values of `--accept`."""
-NEVER = ""
-"""The kind of an obstacle that cannot be accepted."""
 
 LAG_MAX_S = 5.0
 LAG_MAX_BYTES = 64 << 20
@@ -48,55 +51,46 @@ _FAULTS = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Obstacle:
-    kind: str
-    text: str
-    """What is wrong, and its remedy."""
-
-
-def of_new_site(new: Site) -> Iterator[Obstacle]:
+def of_new_site(new: Site) -> Iterator[Finding]:
     yield from _of_any_site(new, "this cluster")
     if not new.section.get("host"):
         text = "this cluster follows only an archive: set standby_cluster.host"
-        yield Obstacle(kind=NEVER, text=text)
+        yield SWITCH.obstacle(SITE_NOT_READY, text)
         return
     for name, member in sorted(new.members.items()):
         if name in new.successors and member.state != "streaming":
-            yield Obstacle(kind=NEVER, text=f"{name} does not stream: {member.why}")
+            yield SWITCH.obstacle(SITE_NOT_READY, f"{name} does not stream: {member.why}")
     if not (leader := new.progress.get(new.leader)) or not leader.replayed:
-        yield Obstacle(
-            kind=NEVER, text=f"the standby leader {new.leader} does not run: see `pgregent why`"
+        yield SWITCH.obstacle(
+            SITE_NOT_READY, f"the standby leader {new.leader} does not run: see `pgregent why`"
         )
     elif (size := leader.received - leader.replayed) > LAG_MAX_BYTES:
-        yield Obstacle(
-            kind=LAG, text=f"{new.leader} has yet to replay {size >> 20} MB: wait for that"
-        )
+        yield SWITCH.obstacle(LAG, f"{new.leader} has yet to replay {size >> 20} MB: wait for that")
 
 
-def of_old_site(old: Site, new: Site) -> Iterator[Obstacle]:
+def of_old_site(old: Site, new: Site) -> Iterator[Finding]:
     yield from _of_any_site(old, "the first site")
     if old.has_upstream or not old.is_writable:
         text = f"the first site does not accept writes: {old.status.why}"
-        yield Obstacle(
-            kind=NEVER, text=f"{text}; to take over without it, run `pgregent promote-cluster`"
+        yield SWITCH.obstacle(
+            SITE_NOT_READY, f"{text}; to take over without it, run `pgregent promote-cluster`"
         )
     if (record := old.record) is not None and record.phase is not Phase.PREPARED:
         text = "an earlier switch has not finished: run `pgregent switch-cluster` on the first site"
-        yield Obstacle(kind=NEVER, text=text)
+        yield SWITCH.obstacle(SITE_NOT_READY, text)
     yield from of_versions(old, new)
     ours = listed_slots(new.config)
     for name, slot in sorted(listed_slots(old.config).items()):
         is_known = name in ours or name == new.section.get("primary_slot_name")
         if _is_kept_in_standby_cluster(slot or {}) and not is_known:
-            yield Obstacle(
-                kind=PHYSICAL_SLOTS,
-                text=f"the first site's physical slot {name} would retain WAL for nobody once its "
+            yield SWITCH.obstacle(
+                PHYSICAL_SLOTS,
+                f"the first site's physical slot {name} would retain WAL for nobody once its "
                 f"consumer has moved: run `pgregent edit-config --set slots.{name}.type=physical`",
             )
 
 
-def of_versions(old: Site, new: Site) -> Iterator[Obstacle]:
+def of_versions(old: Site, new: Site) -> Iterator[Finding]:
     """The promotion may choose any running member that may take over."""
 
     def version(site: Site, name: str) -> int:
@@ -105,105 +99,103 @@ def of_versions(old: Site, new: Site) -> Iterator[Obstacle]:
 
     newest = max(old.register.newest_server_version, version(old, old.leader))
     if why := old_release_refusal({name: version(new, name) for name in new.successors}, newest):
-        yield Obstacle(kind=NEVER, text=why)
+        yield SWITCH.obstacle(SITE_NOT_READY, why)
 
 
 def _is_kept_in_standby_cluster(slot: Mapping[str, Any]) -> bool:
     return "plugin" not in slot and slot.get("cluster_type") != "primary"
 
 
-def _of_any_site(site: Site, called: str) -> Iterator[Obstacle]:
+def _of_any_site(site: Site, called: str) -> Iterator[Finding]:
     if site.config.get("pause") or site.status.paused:
-        yield Obstacle(kind=NEVER, text=f"{called} is paused: run `pgregent resume` there")
+        yield SWITCH.obstacle(SITE_NOT_READY, f"{called} is paused: run `pgregent resume` there")
     upgrade = site.register.pending_upgrade or site.register.committed_upgrade
     if upgrade is not None and upgrade.phase != FINISHED:
-        yield Obstacle(kind=NEVER, text=f"{called} has an unfinished major upgrade: finish it")
+        yield SWITCH.obstacle(
+            SITE_NOT_READY, f"{called} has an unfinished major upgrade: finish it"
+        )
     for name, status in sorted(site.by_node.items()):
         if status is None:
-            yield Obstacle(kind=UNWELL, text=f"the agent of {name} does not answer: start it")
+            yield SWITCH.obstacle(UNWELL, f"the agent of {name} does not answer: start it")
         elif status.switchover or status.restarting or status.restore.under_way:
-            yield Obstacle(
-                kind=NEVER, text=f"{name} is in a switchover, restart or restore: wait for it"
+            yield SWITCH.obstacle(
+                SITE_NOT_READY, f"{name} is in a switchover, restart or restore: wait for it"
             )
     for name, member in sorted(site.members.items()):
         for problem in member.problems:
             if problem.kind in (*_FAULTS, kinds.REHEARSING):
-                kind = UNWELL if problem.kind in _FAULTS else NEVER
-                yield Obstacle(
-                    kind=kind, text=f"{name}: {problem.text}; see `pgregent doctor` there"
-                )
+                kind = UNWELL if problem.kind in _FAULTS else SITE_NOT_READY
+                yield SWITCH.obstacle(kind, f"{name}: {problem.text}; see `pgregent doctor` there")
 
 
-def of_shortfalls(shortfalls: Iterable[readiness.Shortfall], new: Site) -> Iterator[Obstacle]:
+def of_shortfalls(shortfalls: Iterable[Finding], new: Site) -> Iterator[Finding]:
+    """Give the obstacles to the new site's readiness the kinds under which they are accepted."""
     for one in shortfalls:
-        unchecked = NEVER if one.member in (None, new.leader) else UNWELL
-        member = f"{one.member}: " if one.member else ""
-        yield Obstacle(
-            kind=_OF_SHORTFALL.get(one.kind, unchecked), text=f"{member}{one.text}; {one.remedy}"
-        )
+        unchecked = SITE_NOT_READY if one.member in (None, new.leader) else UNWELL
+        yield replace(one, kind=_OF_SHORTFALL.get(one.kind, unchecked))
 
 
-def of_lag(lag: readiness.Lag) -> Iterator[Obstacle]:
+def of_lag(lag: readiness.Lag) -> Iterator[Finding]:
     if lag.apply_delay > LAG_MAX_S:
         text = f"recovery_min_apply_delay would stop the writes for {lag.apply_delay:g} s"
-        yield Obstacle(kind=LAG, text=f"{text}: remove that setting")
+        yield SWITCH.obstacle(LAG, f"{text}: remove that setting")
     if (lag.size or 0) > LAG_MAX_BYTES or (lag.size and (lag.seconds or 0) > LAG_MAX_S):
         text = f"this cluster is {(lag.size or 0) >> 10} kB and up to {lag.seconds or 0:.0f} s"
-        yield Obstacle(
-            kind=LAG, text=f"{text} behind, and writes would stop until it has caught up: wait"
+        yield SWITCH.obstacle(
+            LAG, f"{text} behind, and writes would stop until it has caught up: wait"
         )
 
 
-def of_unlogged(found: UnloggedTables) -> Iterator[Obstacle]:
+def of_unlogged(found: UnloggedTables) -> Iterator[Finding]:
     if found.names:
         names = ", ".join(map(ascii, found.names)) + " and more" * found.has_more
-        yield Obstacle(
-            kind=UNLOGGED_TABLES,
-            text=f"these unlogged tables would lose their rows: {names}; first run ALTER TABLE "
+        yield SWITCH.obstacle(
+            UNLOGGED_TABLES,
+            f"these unlogged tables would lose their rows: {names}; first run ALTER TABLE "
             "… SET LOGGED, or save them with `pg_dump --data-only --table`",
         )
     if found.failure:
-        yield Obstacle(
-            kind=UNLOGGED_TABLES, text=f"could not check for unlogged tables: {found.failure}"
+        yield SWITCH.obstacle(
+            UNLOGGED_TABLES, f"could not check for unlogged tables: {found.failure}"
         )
 
 
-def of_table_copies(slots: Sequence[str]) -> Iterator[Obstacle]:
+def of_table_copies(slots: Sequence[str]) -> Iterator[Finding]:
     for name in slots:
         text = f"a subscriber is copying a table through the slot {name}, which would be lost"
-        yield Obstacle(kind=LOGICAL_SLOTS, text=f"{text}: wait for it")
+        yield SWITCH.obstacle(LOGICAL_SLOTS, f"{text}: wait for it")
 
 
 def of_surroundings(
     old: Mapping[str, Surroundings], new: Mapping[str, Surroundings]
-) -> Iterator[Obstacle]:
+) -> Iterator[Finding]:
     """The old site's members have looked at the new site's servers."""
     for name, seen in sorted(old.items()):
         for server in (one for one in seen.servers if one.failure):
-            yield Obstacle(
-                kind=WAY_BACK,
-                text=f"{name} could not follow this cluster: {server.failure}; this cluster's "
+            yield SWITCH.obstacle(
+                WAY_BACK,
+                f"{name} could not follow this cluster: {server.failure}; this cluster's "
                 "pg_hba must admit the superuser and the replication role from there",
             )
     if any(one.archive for one in old.values()):
         for name in sorted(name for name, seen in new.items() if not seen.archive):
             text = f"the first site archives its WAL, but {name} would not"
-            yield Obstacle(kind=ARCHIVE, text=f"{text}: set archive_mode and archive_command")
+            yield SWITCH.obstacle(ARCHIVE, f"{text}: set archive_mode and archive_command")
     for gate in sorted({_name_of(gate) for seen in old.values() for gate in seen.gates}):
         yield from _of_gate(gate, new)
 
 
-def _of_gate(gate: str, new: Mapping[str, Surroundings]) -> Iterator[Obstacle]:
+def _of_gate(gate: str, new: Mapping[str, Surroundings]) -> Iterator[Finding]:
     heard = {n: one for n, seen in new.items() for one in seen.gates if _name_of(one) == gate}
     if deaf := sorted(new.keys() - heard.keys()):
-        yield Obstacle(
-            kind=GATES,
-            text=f"the gate {gate} does not hear {', '.join(deaf)}, so its applications would be "
+        yield SWITCH.obstacle(
+            GATES,
+            f"the gate {gate} does not hear {', '.join(deaf)}, so its applications would be "
             "locked out: add this cluster's agents to its --agent, and open their port for it",
         )
     if blocked := sorted({name for one in heard.values() for name in one.unreachable}):
         text = f"the gate {gate} cannot connect to PostgreSQL on {', '.join(blocked)}"
-        yield Obstacle(kind=GATES, text=f"{text}: open that port for its host")
+        yield SWITCH.obstacle(GATES, f"{text}: open that port for its host")
 
 
 def _name_of(gate: GateStatus) -> str:
