@@ -97,7 +97,7 @@ def command(
     done = Switch(sites, may_lose_slots=LOGICAL_SLOTS in accepted).finish(survey)
     say(f"Successfully switched to this cluster: {done.new.site.leader} is the primary.")
     record = survey.new.site.record
-    if survey.old is None and not (record and record.term):
+    if survey.old is None and not (record and record.has_upstream_agents):
         say("Point the applications here. Never start the former upstream again as it is.")
 
 
