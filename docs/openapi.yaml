@@ -289,7 +289,9 @@ paths:
             `code`, the members that are `needed`, and the `remedy`. `hosts`
             has what the loss of each member's host would do, and `sites` the same for each site:
             `loses_commits`, `stops_writes`, `stops_dcs`, `may_stop_dcs` (unknown) and a `text`. Both are empty in an
-            outage. `candidates` could take over if only the primary stopped, and not its host
+            outage. `candidates` could take over if only the primary stopped, and not its host.
+            `operations` has the `id`, `kind`, `step`, `outcome` and `code` of the operations that
+            requests have started; see rest-api.md
           content:
             application/json: {schema: {type: object}}
   /pgregent/forecast:
@@ -720,7 +722,7 @@ paths:
                 accepted: {type: array, items: {type: string}, description: the kinds of the trial's findings that do not refuse}
                 confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
-        "202": {description: the operation has started}
+        "202": {$ref: "#/components/responses/Started"}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1009,7 +1011,7 @@ paths:
                 in_place: {type: boolean, description: as for /reinitialize}
                 confirmed: {$ref: "#/components/schemas/Situation"}
       responses:
-        "202": {description: the operation has started}
+        "202": {$ref: "#/components/responses/Started"}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1034,7 +1036,7 @@ paths:
                 terminate: {type: boolean, description: end the sessions that keep a pooler from pausing}
                 empty_unlogged_tables: {type: boolean, description: "give up the rows of unlogged tables, instead of being refused"}
       responses:
-        "202": {description: the operation has started}
+        "202": {$ref: "#/components/responses/Started"}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1354,7 +1356,7 @@ paths:
           content:
             application/json: {schema: {type: object}}
         "202":
-          description: accepted; `restore` in /pgregent/status shows the result of a cut-over
+          description: accepted; the answer to a cut-over has the `id` of its operation in /pgregent/status
           content:
             application/json: {schema: {type: object}}
         "400": {$ref: "#/components/responses/Error"}
@@ -1385,7 +1387,7 @@ paths:
       security: [{signature: []}]
       responses:
         "202":
-          description: accepted; `upgrade` in /pgregent/status shows the result
+          description: accepted; the answer to a start or a rollback has the `id` of its operation in /pgregent/status
           content:
             application/json: {schema: {type: object}}
         "400": {$ref: "#/components/responses/Error"}
@@ -1445,7 +1447,7 @@ paths:
                 seq: {type: integer, description: "the register's `seq` in /pgregent/status"}
                 missing: {type: array, items: {type: string}, description: "the names in `loss.missing` in /pgregent/status"}
       responses:
-        "202": {description: the operation has started}
+        "202": {$ref: "#/components/responses/Started"}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1467,7 +1469,7 @@ paths:
                 name: {type: string}
                 beat: {type: integer, description: "the member's `beat` in /pgregent/status"}
       responses:
-        "202": {description: the operation has started}
+        "202": {$ref: "#/components/responses/Started"}
         "400": {$ref: "#/components/responses/Error"}
         "401": {$ref: "#/components/responses/Error"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1567,6 +1569,14 @@ components:
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Configuration"}
+    Started:
+      description: the operation has started
+      content:
+        application/json:
+          schema:
+            type: object
+            properties:
+              id: {type: string, description: "its ID in `operations` of this agent's /pgregent/status"}
     Text:
       description: a message
       headers:

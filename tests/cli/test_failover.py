@@ -192,7 +192,15 @@ def test_another_member_became_primary(agent: Agent, place: Path):
     after = {**SERVING, "primary": "n2", "term": 4}
     result = failover(agent, place, SERVING, SERVING, after)
     assert (result.exit_code, agent.requests) == (1, 1), result.output
-    assert_names(result.stderr, "candidate: n2 ", "n3")
+    assert_names(result.stderr, "switchover: n2 ", "n3")
+
+
+def test_a_primary_that_is_elected_again_has_not_switched_over(agent: Agent, place: Path):
+    agent.statuses = [SERVING, SERVING, {**SERVING, "term": 4}]
+    (file := place / "agent.yml").write_text(FILE.format(place=place, port=agent.server_port))
+    options = ["-c", str(file), "--skip-warmup", "--force"]
+    result = CliRunner().invoke(main, ["switchover", *options])
+    assert (result.exit_code, agent.requests) == (1, 1), result.output
 
 
 def test_the_primary_address_is_unknown(agent: Agent, place: Path):

@@ -1,15 +1,18 @@
 """`pgregent failover --accept-loss`: show the possible data loss, confirm, and promote."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import click
 
 from pgregent.cli.options import confirm
 from pgregent.common.messages.operations import PromoteWithLoss
+from pgregent.common.messages.progress import ACCEPTED_LOSS, Operation
 from pgregent.common.messages.status import LossStatus, MissingMember, WalEnd
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.follow import Operation, require_commits
+from pgregent.operations.client.follow import Patience, follow, require_commits
 from pgregent.operations.client.members import require_member, require_register
+from pgregent.operations.client.output import Steps
 from pgregent.operations.client.succession import longest_lease
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
@@ -39,19 +42,12 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     )
     confirm(question, force)
     request = PromoteWithLoss(seq=require_register(status).seq, missing=tuple(missing))
-    target.ask(candidate, request)
+    promotion = replace(Operation.of(ACCEPTED_LOSS, status), id=target.ask(candidate, request).id)
     click.echo(f"{candidate}: promotion requested")
-    promotion = Operation(target, candidate, _TIMEOUT_S + longest_lease(status))
-    for status in promotion:
-        if status.primary == candidate:
-            if status.serving:
-                break
-        elif (loss := status.loss) and promotion.has_ended(loss.under_way):
-            why = loss.given_up or status.own.why
-            code = loss.given_up_code
-            raise Unavailable(f"member {candidate}", f"promotion was canceled: {why}", code)
+    steps = Steps()
+    follow(target, promotion, steps, Patience(idle=_TIMEOUT_S + longest_lease(status)))
     require_commits(target, f"{candidate} is promoted")
-    click.echo(f"Successfully failed over to {candidate!r} after {promotion.seconds:.1f} s")
+    click.echo(f"Successfully failed over to {candidate!r} after {steps.seconds:.1f} s")
 
 
 def _print_possible_loss(candidate: str, loss: LossStatus) -> None:

@@ -1,16 +1,21 @@
 """`pgregent reinit`: reclone standbys."""
 
+from dataclasses import replace
+
 import click
 
 from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.common.messages.operations import ReinitializeMember
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.situation import Situation
+from pgregent.common.messages.status import RUNNING, Status
 from pgregent.core.errors import Refused
-from pgregent.operations.client.follow import Operation
+from pgregent.core.types.operation_kinds import REINIT
+from pgregent.operations.client.follow import Patience, follow
 from pgregent.operations.client.members import require_status, select_members
-from pgregent.operations.client.outcomes import rebuild_outcome
+from pgregent.operations.client.output import Steps
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 
 _TIMEOUT_S = 7 * 86400.0
@@ -78,13 +83,22 @@ def command(
         request = ReinitializeMember(
             incarnation=old, from_leader=from_leader, in_place=in_place, confirmed=confirmed
         )
-        target.ask(name, request)
+        rebuild = replace(Operation.of(REINIT, shown[name]), id=target.ask(name, request).id)
         # Only one member at a time may be without its copy.
         waits = wait or ((in_place or keeps_data) and name != members[-1])
         click.echo(f"{name}: rebuild requested")
-        rebuild = Operation(target, name, _TIMEOUT_S)
-        outcomes = (
-            rebuild_outcome(status, old, wait=waits, in_place=in_place) for status in rebuild
-        )
-        outcome = next(filter(None, outcomes))
-        click.echo(f"{name}: {outcome} after {rebuild.seconds:.1f} s")
+        _follow_rebuild(target, rebuild, waits=waits, in_place=in_place)
+
+
+def _follow_rebuild(target: Target, rebuild: Operation, *, waits: bool, in_place: bool) -> None:
+    """Wait until the rebuild has ended, or unless the command `waits`, has started."""
+
+    def may_return(status: Status) -> bool:
+        is_replaced = status.own.incarnation != rebuild.incarnation
+        # A repair in place can be refused until the member has given up its data.
+        return not waits and (is_replaced or (status.reinitializing and not in_place))
+
+    steps = Steps()
+    found = follow(target, rebuild, steps, Patience(idle=_TIMEOUT_S), until=may_return).operation
+    outcome = "rebuild started" if found.outcome == RUNNING else found.step
+    click.echo(f"{rebuild.member}: {outcome} after {steps.seconds:.1f} s")

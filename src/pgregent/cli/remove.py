@@ -1,6 +1,7 @@
 """`pgregent remove`: remove a member from the cluster permanently."""
 
 import json
+from dataclasses import replace
 
 import click
 
@@ -8,13 +9,14 @@ from pgregent.cli.help_text import Command
 from pgregent.cli.options import confirm, force_option
 from pgregent.cli.target import target_options
 from pgregent.common.messages.operations import RemoveMember
+from pgregent.common.messages.progress import REMOVAL, Operation
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.config import strict_mode
 from pgregent.member.health.verdict import RELEASE_COMMAND
 from pgregent.operations.client.dynamic_config import read_stored, store_config
-from pgregent.operations.client.follow import Operation
-from pgregent.operations.client.output import warn
+from pgregent.operations.client.follow import Patience, follow
+from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 lazy from pgregent.member.config.load import parse_stored
 lazy from pgregent.member.config.sections.slots import ANY, ignored_names, physical_slots
@@ -69,17 +71,14 @@ def command(target: Target, name: str, *, strict: bool | None, force: bool) -> N
         raise Refused(f"no member {name!r}; {target.scope} has {known}", "unknown_member")
     ends_strict_mode = _ends_strict_mode(target, status, name, answer=strict, force=force)
     confirm(f"{target.scope}: remove {name} permanently?", force)
-    target.ask(primary, RemoveMember(name=name, beat=member.beat))
+    started = target.ask(primary, RemoveMember(name=name, beat=member.beat))
     click.echo(f"{name}: removal requested from the primary, {primary}")
     if ends_strict_mode:
         _end_strict_mode(target)
-    removal = Operation(target, primary, limit=_TIMEOUT_S)
-    for status in removal:
-        if not status.member(name):
-            break
-        if removal.has_ended(name in status.removing):
-            raise Unavailable(f"member {name}", f"removal failed: {status.own.why}")
-    click.echo(f"{name}: removed after {removal.seconds:.1f} s")
+    steps = Steps()
+    removal = replace(Operation.of(REMOVAL, status), id=started.id, other=name)
+    follow(target, removal, steps, Patience(total=_TIMEOUT_S))
+    click.echo(f"{name}: removed after {steps.seconds:.1f} s")
     try:
         _warn_of_kept_slot(target, name, status)
     except (Refused, Unavailable) as error:

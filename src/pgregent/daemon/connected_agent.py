@@ -2,6 +2,8 @@
 
 # ruff: noqa: PLW0108
 
+import asyncio
+import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -11,11 +13,12 @@ from pgregent.common.adapters.clock import BoottimeClock
 from pgregent.common.adapters.peers.channel import PeerChannel
 from pgregent.common.adapters.peers.introductions import Introducer
 from pgregent.common.client.client import Client
+from pgregent.common.messages.status import ProcessIds
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
 from pgregent.common.ports import dcs as port
 from pgregent.common.ports.peers import Introduction
-from pgregent.core.events import ReadersDiverted, Restart, RestartAgent
+from pgregent.core.events import Event, ReadersDiverted, Restart, RestartAgent
 from pgregent.core.fitness.collations import has_other_libraries
 from pgregent.core.state import State
 from pgregent.core.synchronous.site_problems import settings_refusal
@@ -40,6 +43,7 @@ from pgregent.member.api.node import Node
 from pgregent.member.api.route_stream import RouteStream
 from pgregent.member.api.signed import passwords
 from pgregent.member.api.signed.wal import fetch_wal
+from pgregent.member.api.status import own_status
 from pgregent.member.api.tls import client_context, server_context
 from pgregent.member.config.dynamic import Dcs
 from pgregent.member.config.load import Loaded
@@ -152,7 +156,7 @@ class ConnectedAgent:
             keys=keys(config),
             clock=clock,
             announce=self.events.announce,
-            after_step=self.events.observe,
+            after_step=self._after_step,
             check_unused=partial(check_scope_unused, config, start.dcs),
             peers=self.channel,
             introducer=self.introducer,
@@ -166,6 +170,7 @@ class ConnectedAgent:
         self.node: Node = Node(
             state=start.state,
             scope=config.scope,
+            processes=self._processes,
             clock=clock.now,
             server_version=self.server.version,
             slots=lambda: self.server.slots.kept,
@@ -218,6 +223,16 @@ class ConnectedAgent:
     def _note_reload(self, before: AgentConfig, after: AgentConfig) -> None:
         found = file_changes(as_given(before), as_given(after))
         self.events.note_changes(self.start.state, found, None)
+
+    def _processes(self) -> ProcessIds:
+        guard, postmaster = self.server.processes()
+        return ProcessIds(agent=os.getpid(), guard=guard, postmaster=postmaster)
+
+    def _after_step(self, state: State, event: Event) -> None:
+        self.events.observe(state, event)
+        if self.node.operations.note_step(state, event):
+            # Making the status records the outcome. The step's effects must not wait for that.
+            asyncio.get_running_loop().call_soon(own_status, self.node)
 
     def start_work(self) -> None:
         """Start the background work of these parts."""

@@ -2,14 +2,12 @@
 
 import asyncio
 import importlib
-import os
 from collections.abc import Collection
 from functools import partial
 
 from aiohttp import web
 
 from pgregent.common.messages import signing
-from pgregent.common.messages.status import ProcessIds
 from pgregent.daemon.connected_agent import ConnectedAgent
 from pgregent.member.agent.open_dcs import keys
 from pgregent.member.agent.patroni_keys.failover_key import FailoverKey
@@ -145,9 +143,8 @@ class Features:
         config = SignedConfig(
             key, parts.dynamic_config, reload.reload_file, reload.wait_for_pending_restart, check
         )
-        processes = partial(_processes, server)
         return [
-            *status.routes(node, processes),
+            *status.routes(node, node.processes),
             *rest.routes(node),
             *stalls.routes(node),
             *cluster.routes(node, parts.tls),
@@ -182,7 +179,7 @@ class Features:
             *readiness_request.routes(key, node, self._upstream),
             *doctor.routes(key, self._examined),
             *SignedReport(key, lambda: reload.config, parts.start.load_config).routes(),
-            *drill.routes(node, key, processes),
+            *drill.routes(node, key, node.processes),
             *self._routes_of_rare_operations(),
         ]
 
@@ -238,11 +235,6 @@ class Features:
             part.start(runner)
         RegularChecks(runner, self._examined, node, parts.key, parts.tls).start()
         self._warmer.start()
-
-
-def _processes(server: LocalServer) -> ProcessIds:
-    guard, postmaster = server.processes()
-    return ProcessIds(agent=os.getpid(), guard=guard, postmaster=postmaster)
 
 
 def _configured_passwords(server: LocalServer) -> dict[str, str]:

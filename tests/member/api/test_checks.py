@@ -9,6 +9,7 @@ import signal
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
+from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -175,6 +176,25 @@ def test_a_sound_member_is_restarted(cluster: Cluster, way: str) -> None:
     else:
         assert RESTART[way](cluster, member) == ""
     cluster.wait_gone({before})
+
+
+@pytest.mark.parametrize("action", ["restart", "switchover"])
+def test_the_page_follows_an_operation_that_its_agent_lists(cluster: Cluster, action: str) -> None:
+    member, page = cluster.standbys()
+    asked = {"action": action, "member": member, "confirmed": asdict(situation(cluster, member))}
+    begun = post_to_page(cluster, page, asked).expect_success().document
+
+    def step() -> str:
+        reply = post_to_page(cluster, page, {"action": "follow", "begun": begun})
+        return reply.expect_success().document["step"]
+
+    def last_outcome() -> tuple[str, str]:
+        last = cluster.status(begun["operation"]["member"])["operations"][-1]
+        return last["id"], last["outcome"]
+
+    until("the page reports the end", lambda: not step())
+    until("it is listed", lambda: last_outcome() == (begun["operation"]["id"], "succeeded"))
+    cluster.wait_healthy()
 
 
 @pytest.mark.parametrize("way", RESTART_WITH_OVERRIDE)

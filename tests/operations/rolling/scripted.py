@@ -92,7 +92,7 @@ class ScriptedCluster:
             self.primary = self.successor if name == "a" else self.primary
         elif member.pending is None:
             raise Unavailable(f"agent {name}", "no answer")
-        return SimpleNamespace(pending_restart=member.pending)
+        return SimpleNamespace(id="", pending_restart=member.pending)
 
     def _changes(self, member: Member) -> dict[str, Any] | None:
         if member.restarted_at is None:

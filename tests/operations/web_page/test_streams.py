@@ -83,7 +83,7 @@ async def test_an_open_page_counts_the_dcs_servers_that_are_down() -> None:
     async def ask() -> Ensemble:
         return ensemble("n1 n2 -n3")
 
-    expected = status(on_hosts(), "n1 n2 -n3")["succession"]
+    expected = status(on_hosts(), "n1 n2 -n3").succession
     async with (
         served(on_hosts(), dcs_survey=DcsSurvey(ensemble("?n1 ?n2 ?n3"), ask)) as url,
         aiohttp.ClientSession() as session,

@@ -12,11 +12,11 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 from pgregent.common.client.client import Client
 from pgregent.common.client.replies import Reply
 from pgregent.common.messages.situation import Situation
+from pgregent.common.messages.status import read_status
 from pgregent.core.errors import Refused
 from pgregent.operations.client.cluster_dir import REPLICATION_USER
 from pgregent.operations.client.target import Target, find_target
@@ -30,8 +30,7 @@ def target_of(cluster: Cluster) -> Target:
 
 
 def situation(cluster: Cluster, member: str) -> Situation:
-    status: Any = cluster.status(member)
-    return Situation.of(status, member)
+    return Situation.of(read_status(cluster.status(member)), member)
 
 
 def soon(seconds: float) -> str:

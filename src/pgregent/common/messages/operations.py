@@ -17,7 +17,7 @@ from pgregent.common.ports.postgres import RunningWork, UnloggedTables
 @dataclass(frozen=True, kw_only=True)
 class SwitchoverStarted(Started):
     switchovers_ended: int = 0
-    """How many switchovers had ended on this member before. Patroni's route does not tell."""
+    """How many switchovers had ended on this member before. Only release 0.7 reads this."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -43,3 +43,6 @@ class Started(Accepted):
     """The operation has begun. The agent's status tells how it ends."""
 
     begun: bool = True
+    id: str = ""
+    """Its ID in the status's `operations`. It is empty if the request leaves nothing to follow, and
+    in the answers of release 0.7."""

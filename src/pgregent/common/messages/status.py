@@ -18,6 +18,9 @@ from pgregent.core.types.register import Register
 
 OLDEST_RELEASE = (0, 7)
 """The oldest release whose statuses and answers this one understands."""
+RUNNING = "running"
+SUCCEEDED = "succeeded"
+FAILED = "failed"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -127,6 +130,20 @@ class UpgradeStatus:
 
 @dataclass(frozen=True, kw_only=True)
 class OperationStatus:
+    """An operation that a request has started, and how far it has come."""
+
+    id: str
+    kind: str
+    step: str
+    """What it is doing, how it has succeeded, or why it has failed."""
+    outcome: str
+    """RUNNING, SUCCEEDED or FAILED."""
+    code: str
+    """The code of the member's state while it runs, and that of the cause after a failure."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class AttemptStatus:
     under_way: bool
     failure: str
     failure_code: str
@@ -212,7 +229,8 @@ class Status(VerdictFields):
     hold_timeout: float
     trusted_cas: Sequence[str]
     switchover: bool
-    switchovers_ended: int
+    switchovers_ended: int = 0
+    """Only the commands of release 0.7 read this."""
     switchover_failure: str
     switchover_failure_code: str
     checks_losses: bool = False
@@ -246,8 +264,10 @@ class Status(VerdictFields):
     scheduled_switchover: ScheduledSwitchoverDocument | None
     schedules: int
     upgrade: UpgradeStatus | None
-    rollback: OperationStatus
-    restore: OperationStatus
+    rollback: AttemptStatus
+    restore: AttemptStatus
+    operations: Sequence[OperationStatus] = ()
+    """The last operations that this run of the agent has started, and the last major upgrade."""
     work: WorkStatus
     warmup: WarmupFields
     processes: ProcessIds
@@ -270,6 +290,10 @@ class Status(VerdictFields):
     def may_take_over(self) -> bool:
         """Whether the member's tags allow its promotion."""
         return not self.tags.get("nofailover") and int(self.tags.get("failover_priority", 1)) > 0
+
+    def operation(self, operation_id: str) -> OperationStatus | None:
+        """Return the operation with this ID; None if this agent does not know it."""
+        return next((one for one in self.operations if one.id == operation_id), None)
 
     def member(self, name: str | None) -> MemberStatus | None:
         """Return the entry of a member; None if this agent does not know it."""

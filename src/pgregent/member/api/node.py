@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from pgregent.common.messages.status import ProcessIds
 from pgregent.common.ports.postgres import KeptSlots
 from pgregent.common.utilities.api_urls import api_address
 from pgregent.core.effects import Clone, Initdb, Start, Stop
@@ -21,6 +22,7 @@ from pgregent.core.types.replacement import Replacement
 from pgregent.core.types.warmup_status import WarmupStatus
 from pgregent.member.api.dcs_survey import DcsSurvey
 from pgregent.member.api.last_checks import LastChecks
+from pgregent.member.api.operation_log import OperationLog
 from pgregent.member.api.schedule import ScheduledRestart, ScheduledSwitchover
 from pgregent.member.config.public_texts import PublicTexts, public_tags
 from pgregent.member.history.totals import Totals
@@ -81,6 +83,8 @@ class Node:
     warmup: WarmupStatus = field(default_factory=WarmupStatus)
     checks: CheckResults = field(default_factory=CheckResults)
     last_checks: LastChecks = field(default_factory=LastChecks)
+    operations: OperationLog = field(default_factory=OperationLog)
+    processes: Callable[[], ProcessIds] = ProcessIds
     ignored_kinds: tuple[str, ...] = ()
     """The kinds of findings that the operator accepts."""
     _scheduled_restart: ScheduledRestart | None = None

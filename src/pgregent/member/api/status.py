@@ -14,13 +14,13 @@ from pgregent import __version__
 from pgregent.common.client.statuses import FORECAST_PATH, RENEW, Statuses
 from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.status import (
+    AttemptStatus,
     DcsStatus,
     HistoryEntry,
     LossForecast,
     LossStatus,
     MemberStatus,
     MissingMember,
-    OperationStatus,
     ProblemStatus,
     ProcessIds,
     Status,
@@ -151,12 +151,12 @@ def status(node: Node, processes: Processes) -> Status:
         scheduled_switchover=switchover.document if switchover is not None else None,
         schedules=node.schedules,
         upgrade=_upgrade(node),
-        rollback=OperationStatus(
+        rollback=AttemptStatus(
             under_way=state.operations.upgrade_work.rollback is not None,
             failure=state.operations.upgrade_work.rollback_failure,
             failure_code=code_of(state.operations.upgrade_work.rollback_failure),
         ),
-        restore=OperationStatus(
+        restore=AttemptStatus(
             under_way=state.operations.restore_work.request is not None,
             failure=state.operations.restore_work.failure,
             failure_code=code_of(state.operations.restore_work.failure),
@@ -167,7 +167,11 @@ def status(node: Node, processes: Processes) -> Status:
         checks=node.last_checks.document(node.clock(), node.checks.valid_until),
     )
     problems = Statuses({state.me.name: document}).problems
-    return replace(document, health=judge_status(document, problems, document.checks))
+    return replace(
+        document,
+        operations=node.operations.update(document),
+        health=judge_status(document, problems, document.checks),
+    )
 
 
 def _work(state: State) -> WorkStatus:
@@ -211,8 +215,8 @@ def _upgrade(node: Node) -> UpgradeStatus | None:
 
 
 def own_status(node: Node) -> Status:
-    """Return the status without the process IDs, for a check within this agent."""
-    return status(node, ProcessIds)
+    """Return the status for a check within this agent."""
+    return status(node, node.processes)
 
 
 def run_id(state: State) -> str:

@@ -3,21 +3,25 @@
 import math
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 
 from pgregent.common.client.statuses import Statuses
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.progress import REMOVAL, Operation, is_under_way, judge_operation
+from pgregent.common.messages.status import FAILED, RUNNING, OperationStatus, Status
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.common.utilities.attempts import attempts
 from pgregent.core.errors import Unavailable
 from pgregent.core.reasons import Reason, code_of
+from pgregent.core.types.operation_kinds import ROLLBACK, SWITCHOVER, UPGRADE
 from pgregent.operations.client.members import is_outage, verdict_lines
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents
 
 _POLL_S = 0.1
 _BEGIN_S = 2.0
-"""Seconds after which an agent has certainly begun the requested operation."""
-_NO_ANSWER_S = 10.0
+"""Seconds after which an operation without an ID has failed, if it was never seen under way."""
+_OF_CLUSTER = (SWITCHOVER, UPGRADE)
+"""These operations go on without the agent that has started them, and every member sees that."""
 _COMMITS_S = 30.0
 _OBSERVED_WITHIN_S = 1.0
 """Seconds within which an agent reports further replay."""
@@ -94,57 +98,152 @@ def remaining_problem(target: Target, timeout: float, find: Callable[[Statuses],
 def require_commits(target: Target, done: str) -> None:
     """Wait until the primary commits, or the leader of a standby cluster runs. A primary can be
     open to clients while their commits hang. Raises Unavailable, which begins with `done`."""
-
-    def outage(statuses: Statuses) -> str:
-        if not is_outage(statuses):
-            return ""
-        code = statuses.judged.verdict.code
-        return Reason(code, "; ".join(verdict_lines(statuses)) or "there is no primary")
-
-    if why := remaining_problem(target, _COMMITS_S, outage):
+    if why := remaining_problem(target, _COMMITS_S, describe_outage):
         raise Unavailable(f"cluster {target.scope}", f"{done}, but {why}", code_of(why))
 
 
-class Operation(Steps):
-    """What the agent of member `name` has just been asked to do. It has `timeout` seconds for that
-    besides its own work (see IdleClock), and `limit` seconds in all."""
+def describe_outage(statuses: Statuses) -> str:
+    """Say why the cluster does not commit; empty if it does, or is a standby cluster that runs."""
+    if not is_outage(statuses):
+        return ""
+    code = statuses.judged.verdict.code
+    return Reason(code, "; ".join(verdict_lines(statuses)) or "there is no primary")
 
-    def __init__(
-        self, target: Target, name: str, timeout: float = math.inf, *, limit: float = math.inf
-    ) -> None:
-        super().__init__()
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Patience:
+    """How many seconds a command waits for a member, and how often it asks."""
+
+    idle: float = math.inf
+    """Besides the work that an IdleClock does not count."""
+    total: float = math.inf
+    silence: float = 10.0
+    """For an answer of the member's agent."""
+    every: float = _POLL_S
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """An operation's progress, and the status that has shown it."""
+
+    operation: OperationStatus
+    status: Status
+
+
+def find_progress(operation: Operation, statuses: Statuses, *, has_begun: bool) -> Progress | None:
+    """Return what the agent lists under the operation's ID, or else what the statuses show. Return
+    None if no agent answers that could know. `has_begun` counts only if the ID is not listed."""
+    found = None
+    if (own := statuses.by_node.get(operation.member)) is not None:
+        listed = own.operation(operation.id)
+        found = Progress(listed or judge_operation(operation, own, has_begun=has_begun), own)
+    if operation.kind not in _OF_CLUSTER or (found and found.operation.outcome != RUNNING):
+        return found
+    if (status := _best_informed(statuses)) is None or status is own:
+        return found
+    return Progress(judge_operation(operation, status, has_begun=False), status)
+
+
+def _best_informed(statuses: Statuses) -> Status | None:
+    """Return the leader's own status if it has the newest register, and otherwise the best one."""
+    leader = statuses.by_node.get(statuses.leader or "")
+    return leader if leader and leader.register == statuses.register else statuses.best
+
+
+def raise_if_failed(operation: Operation, found: OperationStatus) -> None:
+    """Raise Unavailable with the cause if the operation has failed."""
+    if found.outcome == FAILED:
+        raise Unavailable(_subject(operation), found.step, found.code)
+
+
+def _subject(operation: Operation) -> str:
+    if operation.kind in (*_OF_CLUSTER, ROLLBACK):
+        return SWITCHOVER if operation.kind == SWITCHOVER else UPGRADE
+    return f"member {operation.other if operation.kind == REMOVAL else operation.member}"
+
+
+class Tracker:
+    """Finds the progress of an operation that has just been requested, poll by poll."""
+
+    def __init__(self, operation: Operation) -> None:
+        self.operation = operation
+        self._since = Steps()
+        # An agent that has given an ID, and does not list it, has restarted since.
+        self._has_begun = bool(operation.id)
+
+    def advance(self, statuses: Statuses) -> Progress | None:
+        """Return the progress according to the next poll; see `find_progress`."""
+        own = statuses.by_node.get(self.operation.member)
+        if (own and is_under_way(self.operation, own)) or self._since.seconds > _BEGIN_S:
+            self._has_begun = True
+        return find_progress(self.operation, statuses, has_begun=self._has_begun)
+
+
+def follow(
+    target: Target,
+    operation: Operation,
+    steps: Steps,
+    patience: Patience,
+    *,
+    until: Callable[[Status], bool] = lambda _: False,
+) -> Progress:
+    """Print the steps of an operation until it has succeeded, or `until` holds for its status.
+    Raises Unavailable if it fails, or outlasts the patience."""
+    tracker = Tracker(operation)
+    name = None if operation.kind in _OF_CLUSTER else operation.member
+    watch = Watch(target, name, steps, patience)
+    for statuses in watch.polls():
+        if (progress := tracker.advance(statuses)) is None:
+            continue
+        found = progress.operation
+        raise_if_failed(operation, found)
+        if found.outcome != RUNNING or until(progress.status):
+            return progress
+        if found.step:
+            steps.show(found.step)
+        # The agent limits its scripts. Further terms mean that a script fails again and again.
+        if found.code == "script" and progress.status.term <= operation.term + 1:
+            watch.clock.seconds = 0.0
+    raise watch.timeout(_subject(operation))
+
+
+class Watch:
+    """Waits for the member `name`, or without a name for whoever may lead the cluster."""
+
+    def __init__(self, target: Target, name: str | None, steps: Steps, patience: Patience) -> None:
         self._target = target
-        self.name = name
-        self._timeout = timeout
-        self._limit = limit
-        self._begun = False
+        self._name = name
+        self._steps = steps
+        self._patience = patience
+        self.clock = IdleClock((lambda status: status.name == name) if name else leads_or_may_lead)
 
-    def __iter__(self) -> Iterator[Status]:
-        """Like `answers`, and print each new state that the caller does not stop at."""
-        for status in self.answers():
-            yield status
-            self.show(status.own.why)
-
-    def answers(self, patience: float = _NO_ANSWER_S, every: float = _POLL_S) -> Iterator[Status]:
-        """Yield the member's status until the caller stops. Raises Unavailable at the timeout, or
-        if the agent does not answer for `patience` seconds."""
-        name = self.name
+    def polls(self) -> Iterator[Statuses]:
+        """Yield the statuses until the patience has run out. Raises Unavailable if the member's
+        agent stops answering."""
+        patience = self._patience
         answered_at = time.monotonic()
-        for statuses in polls(self._target, self._timeout, every, lambda s: s.name == name):
-            if (status := statuses.by_node.get(name)) is not None:
+        for statuses in polls(self._target, every=patience.every):
+            if self._name is None or statuses.by_node.get(self._name):
                 answered_at = time.monotonic()
-                yield status
-            elif time.monotonic() - answered_at > time_limit(patience):
-                last = f"; last state: {self.last}" if self.last else ""
+            elif time.monotonic() - answered_at > time_limit(patience.silence):
+                last = f"; last state: {self._steps.last}" if self._steps.last else ""
                 why = f"stopped answering: start it, and see `pgregent why`{last}"
-                raise Unavailable(f"agent {name}", why)
-            if self.seconds >= self._limit:
-                break
-        waited = min(self._limit, round(self.seconds))
-        raise Unavailable(f"member {name}", f"not finished after {waited:g} s: {self.last}")
+                raise Unavailable(f"agent {self._name}", why)
+            yield statuses
+            if self.clock.advance(statuses) >= patience.idle:
+                return
+            if self._steps.seconds >= patience.total:
+                return
 
-    def has_ended(self, under_way: bool) -> bool:
-        """Tell an operation that has ended from one that the agent has not begun yet. `under_way`
-        is what the agent reports now."""
-        self._begun = self._begun or under_way
-        return not under_way and (self._begun or self.seconds > _BEGIN_S)
+    def answers(self) -> Iterator[Status]:
+        """Yield the member's own status until the caller stops. Raises Unavailable otherwise."""
+        for statuses in self.polls():
+            if status := statuses.by_node.get(self._name or ""):
+                yield status
+        raise self.timeout(f"member {self._name}")
+
+    def timeout(self, subject: str) -> Unavailable:
+        """Return the error for a wait whose patience has run out."""
+        waited = min(self._patience.total, round(self._steps.seconds))
+        last = self._steps.last or "no agent answers"
+        return Unavailable(subject, f"not finished after {waited:g} s: {last}")

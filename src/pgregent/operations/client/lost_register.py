@@ -13,9 +13,10 @@ from dataclasses import dataclass, replace
 from pgregent.common.client.replies import NoAnswer
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import PromoteWithLoss, RecreateLostRegister
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.progress import ACCEPTED_LOSS, Operation
+from pgregent.common.messages.status import FAILED, RUNNING, Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.follow import IdleClock, Operation, leads_or_may_lead
+from pgregent.operations.client.follow import IdleClock, Tracker, leads_or_may_lead
 from pgregent.operations.client.members import require_register
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.succession import Succession, longest_lease
@@ -79,7 +80,7 @@ class PrimarySearch:
         self._target = target
         self._given_up = frozenset(given_up)
         self._steps = steps
-        self._promoting: Operation | None = None
+        self._promoting: Tracker | None = None
         self._canceled = ""
         self._outranked: dict[str, str] = {}
         """Why each of these members gave way to another one, which may be promoted instead."""
@@ -101,7 +102,7 @@ class PrimarySearch:
                 lease = max(lease, longest_lease(best))
                 if cluster.is_served and cluster.condition != "commits_blocked":
                     return cluster
-                wait = self._advance(cluster, statuses.judged)
+                wait = self._advance(cluster, statuses)
                 if self._promoting and not has_promoted:
                     # A promotion gets the full time.
                     clock = IdleClock(leads_or_may_lead)
@@ -125,7 +126,8 @@ class PrimarySearch:
         self._target = replace(self._target, agents=agents)
         return statuses
 
-    def _advance(self, cluster: Succession, best: Status) -> _Wait:
+    def _advance(self, cluster: Succession, statuses: Statuses) -> _Wait:
+        best = statuses.judged
         name = cluster.register.primary.name
         if cluster.is_served:
             return _Wait(
@@ -134,7 +136,7 @@ class PrimarySearch:
                 or "start a standby, or turn off synchronous_mode_strict",
                 is_stuck=len(cluster.members) == 1,
             )
-        if wait := self._follow_promotion(cluster):
+        if wait := self._follow_promotion(cluster, statuses):
             return wait
         if cluster.needs_accepted_loss:
             return self._promote(cluster)
@@ -145,23 +147,23 @@ class PrimarySearch:
             return _Wait(cause=cause, remedy="run `pgregent resume`", is_stuck=True)
         return _wait_for_election(cluster, best)
 
-    def _follow_promotion(self, cluster: Succession) -> _Wait | None:
+    def _follow_promotion(self, cluster: Succession, statuses: Statuses) -> _Wait | None:
         if self._promoting is None:
             return None
-        name = self._promoting.name
-        status = cluster.answers.get(name)
-        loss = cluster.losses.get(name)
-        if status is None or loss is None:
+        operation = self._promoting.operation
+        name = operation.member
+        if (progress := self._promoting.advance(statuses)) is None:
             return _Wait(cause=f"the agent of {name} does not answer", remedy="start it")
-        if not self._promoting.has_ended(loss.under_way):
-            return _Wait(cause=f"promoting {name}: {status.own.why}")
+        found = progress.operation
+        is_promoted = progress.status.primary == name and progress.status.term > operation.term
+        if found.outcome == RUNNING and not is_promoted:
+            return _Wait(cause=f"promoting {name}: {found.step}")
         self._promoting = None
-        if status.primary == name:
+        if found.outcome != FAILED:
             return None
         self._given_up = self._given_up.difference(cluster.members)
-        code = loss.given_up_code
-        why = loss.given_up or "its agent gives no reason"
-        canceled = f"the promotion of {name} was canceled: {why}"
+        code = found.code
+        canceled = f"{name}: {found.step}"
         if code == "better_candidate":  # The votes can show what the statuses did not.
             self._outranked[name] = canceled
         elif code not in ("state_changed", "wrong_state"):
@@ -194,13 +196,14 @@ class PrimarySearch:
             cause = f"{name} cannot be promoted yet ({describe_refusals(cluster)})"
             return _Wait(cause=cause, remedy=f"correct that, then run {command}")
         request = PromoteWithLoss(seq=require_register(status).seq, missing=tuple(missing))
+        operation = Operation.of(ACCEPTED_LOSS, status)
         try:
-            self._target.ask(name, request)
+            operation = replace(operation, id=self._target.ask(name, request).id)
         except NoAnswer:
             pass  # The agent may have begun, so this counts as an attempt.
         except (Refused, Unavailable) as error:
             return _Wait(cause=f"{name} cannot be promoted yet ({error})", remedy=f"run {command}")
-        self._promoting = Operation(self._target, name)
+        self._promoting = Tracker(operation)
         return _Wait(cause=f"no election can succeed: promoting {name}, which has the most WAL")
 
 

@@ -1,16 +1,22 @@
 """Requests a switchover, and follows it or an election until there is a new primary."""
 
+from dataclasses import replace
+
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import StartSwitchover
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_TABLES
-from pgregent.core.types.settings import site_key
-from pgregent.operations.client.follow import IdleClock, leads_or_may_lead, polls, require_commits
+from pgregent.operations.client.follow import (
+    Patience,
+    follow,
+    polls,
+    require_commits,
+)
 from pgregent.operations.client.members import (
     require_status,
 )
-from pgregent.operations.client.outcomes import require_no_failed_switchover
 from pgregent.operations.client.output import Steps, say
 from pgregent.operations.client.succession import Succession, longest_lease
 from pgregent.operations.client.target import Target
@@ -64,10 +70,9 @@ def switch_over(
     it. `done` is the verb for the final message, such as "switched over". Raises Refused,
     Unavailable."""
     primary = str(status.leader)
-    term = status.term
     steps = Steps()
     request = StartSwitchover(
-        term=term,
+        term=status.term,
         candidate=candidate,
         terminate=terminate,
         site=site,
@@ -75,19 +80,17 @@ def switch_over(
     )
     if not skip_warmup:
         wait_for_warm_cache(target, primary, request, steps)
-    answer = target.ask(primary, request)
+    operation = replace(
+        Operation.of_switchover(primary, request), id=target.ask(primary, request).id
+    )
     steps.show(f"switchover requested from {primary}")
-    ended = answer.switchovers_ended
-    timeout = _TIMEOUT_S + longest_lease(status)
-    new = _wait_for_new_primary(target, primary, term, ended, steps, timeout=timeout)
+    patience = Patience(idle=_TIMEOUT_S + longest_lease(status), every=_POLL_S)
+    end = follow(target, operation, steps, patience)
+    steps.show(end.operation.step)
+    new = end.status.leader
     require_commits(target, f"{new} has taken over from {primary}")
     if status.primary:
         steps.show(f"{new} accepts writes")
-    if candidate not in ("", new):
-        raise Unavailable("candidate", f"{new} became the primary instead of {candidate}")
-    successor = status.member(new)
-    if site and site_key((successor and successor.site) or "") != site_key(site):
-        raise Unavailable("candidate", f"{new} became the primary, but is not in site {site}")
     say(f"Successfully {done} to {new!r} after {steps.seconds:.1f} s")
 
 
@@ -105,45 +108,3 @@ def switch_over_if_harmless(target: Target, statuses: Statuses, *, terminate: bo
             raise
         return False
     return True
-
-
-def _wait_for_new_primary(
-    target: Target, primary: str, term: int, ended: int, steps: Steps, *, timeout: float
-) -> str:
-    """Wait until a new primary is open, or a standby cluster has a new leader, and return
-    its name. `ended` is the number of switchovers that had ended before this one."""
-    clock = IdleClock(leads_or_may_lead)
-    for statuses in polls(target, every=_POLL_S):
-        idle = clock.advance(statuses)
-        status = statuses.best
-        of_primary = statuses.by_node.get(primary)
-        leader = statuses.primary or primary
-        own = statuses.by_node.get(leader)
-        if status is None:
-            steps.show("write downtime: no agent answers")
-        elif status.term <= term + 1 and own and own.state_code == "script":
-            steps.show(f"{leader}: {own.own.why}")
-            timeout = max(timeout, idle + _TIMEOUT_S)  # The agent limits its scripts.
-        elif status.standby_leader not in (None, primary):
-            return str(status.standby_leader)
-        elif status.term > term:
-            new = str(status.primary)
-            steps.show(f"new primary: {new} for term {status.term}")
-            if status.serving:
-                return new
-        elif is_asynchronous_election(statuses):
-            steps.show(f"write downtime: {status.own.why}")
-        elif not status.serving and not status.standby_leader:
-            steps.show(f"write downtime: {_primary_message(status, primary)}")
-        else:
-            require_no_failed_switchover(of_primary, ended, f" after {steps.seconds:.1f} s")
-            if of_primary and of_primary.switchover:
-                steps.show(f"in progress: {_primary_message(status, primary)}")
-        if idle >= timeout:
-            break
-    raise Unavailable("switchover", f"not finished after {steps.seconds:.0f} s: {steps.last}")
-
-
-def _primary_message(status: Status, primary: str) -> str:
-    member = status.member(primary)
-    return (member and member.why) or status.why

@@ -1,19 +1,21 @@
 """Restarts the members' PostgreSQL through their agents, in an order that each can start in."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.operations import RestartServer
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.situation import Situation
 from pgregent.common.messages.status import Status
 from pgregent.common.utilities.parameter_names import STANDBY_MINIMUMS
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.follow import Operation
+from pgregent.core.types import operation_kinds
+from pgregent.operations.client.follow import Patience, Watch, follow
 from pgregent.operations.client.members import require_status
-from pgregent.operations.client.outcomes import has_restarted
-from pgregent.operations.client.output import say, warn
+from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.target import Target, poll_agents
 from pgregent.operations.rolling.obstacles import RESTART
 from pgregent.operations.rolling.procedure import RollingChange, roll
@@ -54,8 +56,7 @@ def restart_members(
     def restart(target: Target, name: str, now: Statuses) -> bool:
         status = now.by_node.get(name)
         if len(restarted) >= len(first):
-            standby = Operation(target, name, limit=limit)
-            status = next(_after_replay(standby, primary, _streams(statuses, name)))
+            status = next(_after_replay(target, name, primary, limit, _streams(statuses, name)))
         # Who has agreed to a leader's restart need not be asked again if another one takes over.
         seen = now if restarted and includes_leader else statuses
         confirmed = Situation.of(seen.judged, name)
@@ -126,11 +127,14 @@ def _streams(statuses: Statuses, name: str) -> bool:
     return status is not None and status.own.state == "streaming"
 
 
-def _after_replay(standby: Operation, primary: str, streams: bool) -> Iterator[Status]:
+def _after_replay(
+    target: Target, name: str, primary: str, limit: float, streams: bool
+) -> Iterator[Status]:
     """Yield the standby's status once it has replayed the primary's startup, which carries the new
     limits."""
     end: int | None = None
-    for status in standby.answers():
+    steps = Steps()
+    for status in Watch(target, name, steps, Patience(total=limit)).answers():
         own = status.own
         if status.primary != primary:
             yield status
@@ -139,12 +143,12 @@ def _after_replay(standby: Operation, primary: str, streams: bool) -> Iterator[S
             end = end or replayed + int(own.replay_lag)
             if replayed >= end:
                 yield status
-        step = f"{standby.name}: waiting until it has replayed the restart of {primary}"
+        step = f"{name}: waiting until it has replayed the restart of {primary}"
         if not streams:
             step += (
                 f"; if it reads the archive, `SELECT pg_switch_wal()` on {primary} speeds that up"
             )
-        standby.show(step)
+        steps.show(step)
 
 
 def restart_member(
@@ -167,12 +171,9 @@ def restart_member(
         accepted=accepted if trial else (),
         confirmed=confirmed,
     )
-    target.ask(name, request, ACCEPT_TIMEOUT_S)
-    old = before.processes.postmaster
+    started = target.ask(name, request, ACCEPT_TIMEOUT_S)
     say(f"{name}: restart requested")
-
-    restart = Operation(target, name, limit=limit)
-    for status in restart:
-        if has_restarted(status, old):
-            break
-    say(f"{name}: restarted after {restart.seconds:.1f} s")
+    steps = Steps()
+    restart = replace(Operation.of(operation_kinds.RESTART, before), id=started.id)
+    follow(target, restart, steps, Patience(total=limit))
+    say(f"{name}: restarted after {steps.seconds:.1f} s")

@@ -7,16 +7,18 @@ from pathlib import Path
 
 from aiohttp import web
 
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.request import Started
 from pgregent.common.ports.keyring import Key
 from pgregent.core.errors import Refused
 from pgregent.core.events import AbortUpgrade, Event, FinishUpgrade, RollBackUpgrade, StartUpgrade
 from pgregent.core.reasons import not_possible
+from pgregent.core.types.operation_kinds import ROLLBACK
 from pgregent.core.upgrade.primary import upgrade_refusal
 from pgregent.core.upgrade.rollback import rollback_refusal
 from pgregent.member.api.node import Node
 from pgregent.member.api.signed.route import Data, Served, signed_route
-from pgregent.member.api.status import require_same_run
+from pgregent.member.api.status import own_status, require_same_run
 from pgregent.member.server.local_server import LocalServer
 from pgregent.operations.jobs.table import JobTable
 from pgregent.operations.upgrade.check.job import run_check
@@ -115,7 +117,7 @@ class SignedUpgrade:
             kept=request.keep,
         )
         self._post(event)
-        return Started()
+        return Started(id=str(request.id))
 
     async def _abort(self, request: AbortMajorUpgrade) -> Started:
         self._post(AbortUpgrade(request.id))
@@ -136,8 +138,11 @@ class SignedUpgrade:
                 f"version {config.major} again, and restart this member's agent",
                 "wrong_version",
             )
-        self._post(RollBackUpgrade(id=request.id, bin_dir=str(config.bin_dir), major=version.major))
-        return Started()
+        event = RollBackUpgrade(id=request.id, bin_dir=str(config.bin_dir), major=version.major)
+        node = self._node
+        with node.operations.starting(Operation.of(ROLLBACK, own_status(node))) as started:
+            self._post(event)
+        return started
 
     async def _record_stale_indexes(self, request: RecordStaleIndexes) -> Started:
         if not self._node.state.is_primary:

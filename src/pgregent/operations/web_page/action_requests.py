@@ -4,11 +4,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.request import Accepted, Request
 from pgregent.common.messages.situation import Situation
 from pgregent.common.messages.warmup import WarmupProgress
 
-Operation = Literal["restart", "reinitialize", "switchover"]
+Action = Literal["restart", "reinitialize", "switchover"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -18,16 +19,10 @@ class Warnings:
 
 @dataclass(frozen=True, kw_only=True)
 class Begun(Accepted):
-    """An operation, and the state from before it by which its end is recognized."""
+    """An operation to follow. A member that `has_streamed` has to do so again after its restart."""
 
     operation: Operation
-    member: str
-    postmaster: int | None = None
     has_streamed: bool = False
-    incarnation: str = ""
-    leader: str = ""
-    term: int = 0
-    switchovers_ended: int = 0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,7 +44,7 @@ class Preview(Request[Warnings], OnMember):
 
     action = "preview"
 
-    operation: Operation
+    operation: Action
 
 
 @dataclass(frozen=True, kw_only=True)

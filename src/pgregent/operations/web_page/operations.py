@@ -2,19 +2,23 @@
 both get the same checks. These functions block, and raise Refused and Unavailable."""
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, cast
 
 from pgregent.common.client.client import Client
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.operations import ReinitializeMember, RestartServer, StartSwitchover
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.request import Request
-from pgregent.common.messages.status import Status
+from pgregent.common.messages.status import RUNNING, Status
 from pgregent.common.messages.warmup import WarmUp, WarmupProgress
 from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.types.operation_kinds import REINIT, RESTART, SWITCHOVER
 from pgregent.member.agent.dynamic_config import merge_patch
 from pgregent.member.api.node import Node
 from pgregent.member.config.shown_values import redact_dynamic
 from pgregent.operations.client import dynamic_config
+from pgregent.operations.client.follow import describe_outage, find_progress, raise_if_failed
 from pgregent.operations.client.members import require_member, require_status
 from pgregent.operations.client.running_work import running_work_warnings
 from pgregent.operations.client.target import Target, poll_agents, poll_agents_or_fail
@@ -24,10 +28,9 @@ from pgregent.operations.client.unlogged import (
     require_no_loss,
 )
 from pgregent.operations.comparison.client import difference_warnings
-from pgregent.operations.rolling.readiness import works
+from pgregent.operations.rolling.readiness import Duty, why_not_back, works
 from pgregent.operations.rolling.restart import ACCEPT_TIMEOUT_S
 from pgregent.operations.web_page import action_requests as page
-from pgregent.operations.web_page.action_progress import next_step
 
 
 def target_of(node: Node, client: Client) -> Target:
@@ -81,17 +84,16 @@ def _restart(target: Target, asked: page.Restart) -> page.Begun:
         trial=not asked.no_trial,
         confirmed=asked.confirmed,
     )
-    target.ask(name, request, ACCEPT_TIMEOUT_S)
-    old = status.processes.postmaster
-    return page.Begun(operation="restart", member=name, postmaster=old, has_streamed=works(status))
+    started = target.ask(name, request, ACCEPT_TIMEOUT_S)
+    restart = replace(Operation.of(RESTART, status), id=started.id)
+    return page.Begun(operation=restart, has_streamed=works(status))
 
 
 def _reinitialize(target: Target, asked: page.Reinitialize) -> page.Begun:
     _, status = _look(target, asked)
-    old = status.own.incarnation
-    request = ReinitializeMember(incarnation=old, confirmed=asked.confirmed)
-    target.ask(asked.member, request)
-    return page.Begun(operation="reinitialize", member=asked.member, incarnation=old)
+    request = ReinitializeMember(incarnation=status.own.incarnation, confirmed=asked.confirmed)
+    started = target.ask(asked.member, request)
+    return page.Begun(operation=replace(Operation.of(REINIT, status), id=started.id))
 
 
 def _warm(target: Target, asked: page.WarmCandidate) -> WarmupProgress:
@@ -118,17 +120,30 @@ def _switch_over(target: Target, asked: page.SwitchOver) -> page.Begun:
         terminate=asked.terminate,
         empty_unlogged_tables=asked.empty_unlogged_tables and is_checked_there,
     )
-    return page.Begun(
-        operation="switchover",
-        member=asked.member,
-        leader=leader,
-        term=term,
-        switchovers_ended=target.ask(leader, request).switchovers_ended,
-    )
+    started = target.ask(leader, request)
+    return page.Begun(operation=replace(Operation.of_switchover(leader, request), id=started.id))
 
 
 def _follow(target: Target, asked: page.Follow) -> page.Progress:
-    return page.Progress(step=next_step(asked.begun, poll_agents(target)))
+    return page.Progress(step=_next_step(asked.begun, poll_agents(target)))
+
+
+def _next_step(begun: page.Begun, statuses: Statuses) -> str:
+    """Return what is left to do; empty after a success. Raises Unavailable after a failure."""
+    operation = begun.operation
+    name = operation.member
+    if (progress := find_progress(operation, statuses, has_begun=True)) is None:
+        return f"the agent of {name} does not answer"
+    found = progress.operation
+    raise_if_failed(operation, found)
+    if found.outcome == RUNNING:
+        return found.step if operation.kind == SWITCHOVER else f"{name}: {found.step}"
+    if operation.kind == RESTART:
+        duty = Duty(has_streamed=begun.has_streamed)
+        if why := why_not_back(name, progress.status, duty, is_relied_on=False):
+            return why
+    affects_writes = operation.kind == SWITCHOVER or name == statuses.primary
+    return describe_outage(statuses) if affects_writes else ""
 
 
 def _configure(target: Target, asked: page.Configure) -> page.Warnings:

@@ -8,6 +8,7 @@ import pytest
 
 from pgregent.common.client.replies import NoAnswer
 from pgregent.common.client.statuses import Statuses
+from pgregent.common.messages.request import Started
 from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Incarnation, Register, SyncSet
@@ -75,8 +76,9 @@ class Agents:
     def poll(self, _target: Target) -> Statuses:
         return Statuses({name: status_with(**one) for name, one in self.statuses.items()})
 
-    def call(self, name: str, *_request: object) -> None:
+    def call(self, name: str, *_request: object) -> Started:
         self.asked.append(name)
+        return Started()
 
     def failure(self, *statuses: Mapping[str, Any], given_up: tuple[str, ...] = ("n1",)) -> str:
         self.statuses = {s["name"]: s for s in statuses}
@@ -175,10 +177,11 @@ def test_a_promotion_that_never_began_is_repeated(agents: Agents):
 
 
 def test_a_better_candidate_is_promoted_instead(agents: Agents, monkeypatch: pytest.MonkeyPatch):
-    def vote(_target: Target, name: str, *_request: object) -> None:
+    def vote(_target: Target, name: str, *_request: object) -> Started:
         agents.asked.append(name)
         agents.statuses["n2"] = status(N2, ALONE, given_up="n3", given_up_code="better_candidate")
         agents.statuses["n3"] = status(N3, ALONE, lsn="1/0")
+        return Started()
 
     monkeypatch.setattr(Target, "ask", vote)
     agents.failure(status(N2, ALONE), status(N3, ALONE))

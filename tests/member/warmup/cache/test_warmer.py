@@ -1,7 +1,6 @@
 """Tests when agents survey and load, and what a switchover waits for. No server runs."""
 
 import asyncio
-import json
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import nullcontext
@@ -13,7 +12,6 @@ from typing import Any
 import pytest
 
 from pgregent.common.client.replies import Reply
-from pgregent.common.messages.json_format import write_answer
 from pgregent.common.messages.warmup import FetchBlockMap, WarmUp, WarmupProgress
 from pgregent.common.periodic.runner import Runner
 from pgregent.core.errors import Refused, Unavailable
@@ -112,7 +110,7 @@ class Member:
         await eventually("the wait ends", lambda: ask().is_done, every=0.001)
         return ask().text
 
-    async def send(self, api_url: str, request: FetchBlockMap) -> Reply:
+    async def post(self, name: str, at: str, request: FetchBlockMap) -> Reply:
         response: Any = answer_part(self.primarys_map, request).response(self.key)
         return Reply(
             name="n1",
@@ -494,12 +492,11 @@ class Cluster:
         self.asked.append((self.state.me.name, is_chosen))
         return self.progress[self.state.me.name]
 
-    async def send(self, name: str, request: WarmUp) -> Reply:
+    async def ask(self, name: str, at: str, request: WarmUp) -> WarmupProgress:
         self.asked.append((name, request.candidate == name))
         if name not in self.progress:
             raise Unavailable("peer", "no response")
-        body = json.dumps(write_answer(self.progress[name])).encode()
-        return Reply(name=name, status=200, headers={}, body=body)
+        return self.progress[name]
 
     async def warm_up(self, candidate: str = "", term: int = 3) -> WarmupProgress:
         request = WarmUp(ticket="ticket", term=term, candidate=candidate, site="")

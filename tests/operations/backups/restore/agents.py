@@ -23,6 +23,7 @@ from pgregent.core.state import State
 from pgregent.core.types.register import Restore
 from pgregent.member.api import status
 from pgregent.member.api.node import Node
+from pgregent.member.api.operation_log import OperationLog
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.backups.restore import endpoints
 from pgregent.operations.backups.restore.messages import (
@@ -99,9 +100,10 @@ class Agent(RestoreService):
         """An action that is in here does not end until its event is set."""
 
     def status(self) -> Status:
-        made = status.status(self.node, ProcessIds)
+        made = status.status(replace(self.node, operations=OperationLog()), ProcessIds)
         listed = [replace(one, **self.own) if one is made.own else one for one in made.members]
-        return changed_status(made, members=listed, **self.reported)
+        changed = changed_status(made, members=listed, **self.reported)
+        return replace(changed, operations=self.node.operations.update(changed))
 
     async def serve_status(self, request: web.Request) -> web.Response:
         return web.json_response(write_answer(self.status()), status=200 if self.answers else 503)
@@ -136,6 +138,7 @@ class Agent(RestoreService):
     def _receive(self, event: Event) -> None:
         assert isinstance(event, CutOver)
         self._cluster.cut_overs.append((self.name, event))
+        self.node.operations.note_step(self.node.state, event)
         if self._cluster.is_instant:
             self._cluster.record_cut_over()
             self._cluster.finish_cut_over(*self._cluster.agents)

@@ -1,7 +1,7 @@
 """Signed requests for operations: switchover, restart, reinitialize, schedule, and recovery."""
 
 from collections.abc import Callable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 
 from aiohttp import web
@@ -21,6 +21,7 @@ from pgregent.common.messages.operations import (
     StartSwitchover,
     SwitchoverStarted,
 )
+from pgregent.common.messages.progress import ACCEPTED_LOSS, REMOVAL, Operation
 from pgregent.common.messages.request import Started
 from pgregent.common.messages.situation import Situation
 from pgregent.common.ports.keyring import Key
@@ -36,6 +37,7 @@ from pgregent.core.events import (
 )
 from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
+from pgregent.core.types.operation_kinds import REINIT, RESTART
 from pgregent.member.api.node import Node
 from pgregent.member.api.restart import RestartService
 from pgregent.member.api.signed.route import Served, signed_route
@@ -83,8 +85,10 @@ class SignedOperations:
             empties_unlogged=request.empty_unlogged_tables,
             site="" if request.candidate else request.site,
         )
-        await self.switchovers.start(event)
-        return SwitchoverStarted(switchovers_ended=ended)
+        switchover = Operation.of_switchover(self.node.state.me.name, request)
+        with self.node.operations.starting(switchover) as started:
+            await self.switchovers.start(event)
+        return SwitchoverStarted(id=started.id, switchovers_ended=ended)
 
     async def _expect_restart(self, request: ExpectRestart) -> Started:
         state = self.node.state
@@ -104,15 +108,17 @@ class SignedOperations:
             await self.restarts.require_return(request.accepted)
         self._require_current(request.confirmed)
         require_same_run(self.node.state, request.started_at)
-        self.restarts.restart(ends_sessions=request.terminate)
-        return Started()
+        with self.node.operations.starting(self._operation(RESTART)) as started:
+            self.restarts.restart(ends_sessions=request.terminate)
+        return started
 
     async def _reinitialize(self, request: ReinitializeMember) -> Started:
         self._require_current(request.confirmed)
         if request.incarnation != self.node.state.me.id:
             raise Refused("the member has been recloned in the meantime", "state_changed")
-        self.restarts.reinitialize(from_leader=request.from_leader, in_place=request.in_place)
-        return Started()
+        with self.node.operations.starting(self._operation(REINIT)) as started:
+            self.restarts.reinitialize(from_leader=request.from_leader, in_place=request.in_place)
+        return started
 
     async def _schedule_restart(self, request: ScheduleRestart) -> Scheduled:
         self._require_current(request.confirmed)
@@ -142,11 +148,16 @@ class SignedOperations:
 
     async def _accept_loss(self, request: PromoteWithLoss) -> Started:
         event = AcceptLoss(request.seq, request.missing)
-        return self._start(event, loss_refusal(self.node.state, event))
+        with self.node.operations.starting(self._operation(ACCEPTED_LOSS)) as started:
+            self._start(event, loss_refusal(self.node.state, event))
+        return started
 
     async def _remove(self, request: RemoveMember) -> Started:
         event = Remove(request.name, request.beat)
-        return self._start(event, removal_refusal(self.node.state, event))
+        removal = replace(self._operation(REMOVAL), other=request.name)
+        with self.node.operations.starting(removal) as started:
+            self._start(event, removal_refusal(self.node.state, event))
+        return started
 
     async def _recreate_register(self, request: RecreateLostRegister) -> Started:
         state = self.node.state
@@ -160,6 +171,9 @@ class SignedOperations:
                 "the member's copy of the register has changed; try again", "state_changed"
             )
         return self._start(RecreateRegister(request.seq))
+
+    def _operation(self, kind: str) -> Operation:
+        return Operation.of(kind, own_status(self.node))
 
     def _start(self, event: Event, refusal: str = "") -> Started:
         if refusal:

@@ -6,9 +6,11 @@ from contextlib import suppress
 from typing import TypedDict
 
 from pgregent.common.client.statuses import Statuses
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import Reason, code_of
+from pgregent.core.types.operation_kinds import RESTORE
 from pgregent.core.types.register import Restore as StoredRestore
 from pgregent.operations.backups.decisions.target import EndOfArchive
 from pgregent.operations.backups.restore.messages import (
@@ -26,7 +28,7 @@ from pgregent.operations.backups.restore.messages import (
     UndoPlan,
 )
 from pgregent.operations.backups.restore.request import RestoreRequest
-from pgregent.operations.client.follow import Operation, leads_or_may_lead, polls
+from pgregent.operations.client.follow import Patience, follow, leads_or_may_lead, polls
 from pgregent.operations.client.members import (
     require_member,
     require_status,
@@ -238,22 +240,16 @@ class Restore:
 
     def cut_over(self, name: str, timeline: int) -> None:
         """Replace the cluster, and wait until its new primary takes writes."""
-        self._jobs.ask(name, StartCutOver(**self._common, timeline=timeline))
+        started = self._jobs.ask(name, StartCutOver(**self._common, timeline=timeline))
         self._steps.show(
             "replacing the cluster; from here on the agents finish without this command"
         )
-        change = Operation(self._target, name)
-        for status in change.answers(_NO_ANSWER_S, _POLL_S):
-            if (last := _last_restore(status)) and last.term == timeline:
-                self._common["after"] = last.id
-                if status.own.serving:
-                    return
-                self._steps.show(f"{name}: {status.own.why}")
-            elif change.has_ended(status.restore.under_way):
-                why = status.restore.failure or "its agent was restarted"
-                raise Unavailable(
-                    f"member {name}", f"no restore is known: {why}; see `pgregent why`"
-                )
+        restore = Operation(
+            kind=RESTORE, member=name, term=timeline, id=started.id, timeline=timeline
+        )
+        patience = Patience(silence=_NO_ANSWER_S, every=_POLL_S)
+        if last := _last_restore(follow(self._target, restore, self._steps, patience).status):
+            self._common["after"] = last.id
 
     def old_data(self) -> dict[str, str]:
         """Return where each member that answers has its old data."""

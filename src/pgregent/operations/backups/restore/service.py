@@ -7,14 +7,17 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.request import Started
 from pgregent.common.utilities.wal_names import format_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import CutOver, Event
 from pgregent.core.operations.restore import cut_over_refusal, is_cut_over_due, restore_refusal
 from pgregent.core.reasons import code_of
+from pgregent.core.types.operation_kinds import RESTORE
 from pgregent.core.types.register import Restore
 from pgregent.member.api.node import Node
+from pgregent.member.api.status import own_status
 from pgregent.member.server.archive.flush import archive_all
 from pgregent.member.server.archive.stanza_upgrade import upgrade_stanza
 from pgregent.member.server.datadir import inherited_archive, matching_programs
@@ -183,8 +186,10 @@ class RestoreService:
         )
         if why := cut_over_refusal(self._node.state, event):
             raise Refused(why)
-        self._post(event)
-        return Started()
+        restore = replace(Operation.of(RESTORE, own_status(self._node)), timeline=request.timeline)
+        with self._node.operations.starting(restore) as started:
+            self._post(event)
+        return started
 
 
 def _old_data(dirs: Directories, restore: Restore | None) -> Path:

@@ -2,11 +2,14 @@
 
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from pgregent.common.client.statuses import Statuses
-from pgregent.common.messages.status import MemberStatus, Status, UpgradeStatus
+from pgregent.common.messages.progress import Operation, judge_operation
+from pgregent.common.messages.status import RUNNING, MemberStatus, Status, UpgradeStatus
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Bug, Refused, Unavailable
+from pgregent.core.types.operation_kinds import UPGRADE
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
 from pgregent.operations.client.follow import IdleClock, polls, require_commits
 from pgregent.operations.client.members import require_register
@@ -146,13 +149,14 @@ def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> 
         status = statuses.judged
         idle = clock.advance(statuses)
         upgrade = status.upgrade
+        operation = replace(Operation.of(UPGRADE, status), id=str(upgrade_id))
+        has_ended = judge_operation(operation, status, has_begun=True).outcome != RUNNING
         if not upgrade or upgrade.id != upgrade_id:
-            is_overtaken = require_register(status).seq >= upgrade_id
-            if is_overtaken or steps.seconds > time_limit(_STORED_WITHIN_S):
+            if has_ended or steps.seconds > time_limit(_STORED_WITHIN_S):
                 raise Unavailable("upgrade", "the primary could not begin it; see `pgregent why`")
             continue
         phase = upgrade.phase
-        if not upgrade.pending and phase != ANALYZING:
+        if has_ended:
             ended_at = min(ended_at, idle)
         ended = ended_at < float("inf") and status.serving and not _missing_standbys(status)
         if ended or idle - ended_at > _RECOVERY_S or (until_decided and phase == ANALYZING):

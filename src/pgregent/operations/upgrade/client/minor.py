@@ -4,9 +4,9 @@ tables have rows is restarted too."""
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.follow import Operation
+from pgregent.operations.client.follow import Patience, Watch
 from pgregent.operations.client.members import require_status
-from pgregent.operations.client.output import say, warn
+from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.running_work import warn_of_running_work
 from pgregent.operations.client.switchover import switch_over_if_harmless
 from pgregent.operations.client.target import Target, poll_agents_or_fail
@@ -63,9 +63,11 @@ def _require_version(target: Target, name: str, before: Status, version: str) ->
     """Wait until the member has a new server. Raises Unavailable unless that has the version."""
     major, minor = map(int, version.split("."))
     old = (None, before.processes.postmaster)
-    for status in Operation(target, name, _START_S):
+    steps = Steps()
+    for status in Watch(target, name, steps, Patience(idle=_START_S)).answers():
         if status.state == "running" and status.processes.postmaster not in old:
             break
+        steps.show(status.own.why)
     found = require_status(name, poll_agents_or_fail(target).by_node.get(name)).server_version
     if found != major * 10000 + minor:
         raise Unavailable(f"member {name}", f"runs version {found} instead of {version}")

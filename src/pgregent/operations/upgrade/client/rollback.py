@@ -1,14 +1,17 @@
 """`pgregent upgrade --keep` and `--rollback`: the way back to the old version."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.status import UpgradeStatus
-from pgregent.core.errors import Refused, Unavailable
+from pgregent.core.errors import Refused
+from pgregent.core.types.operation_kinds import ROLLBACK
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.operations.client.follow import Operation
+from pgregent.operations.client.follow import Patience, follow
 from pgregent.operations.client.members import require_member, require_status
-from pgregent.operations.client.output import say
+from pgregent.operations.client.output import Steps, say
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 from pgregent.operations.upgrade.client import major
 from pgregent.operations.upgrade.messages import CheckKeptMember, RollBackMajorUpgrade
@@ -49,8 +52,8 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
             "no_kept_member",
         )
     name = upgrade.kept
-    members = require_status(name, statuses.by_node.get(name)).members
-    heard = {member.name for member in members if member.state != "not answering"}
+    before = require_status(name, statuses.by_node.get(name))
+    heard = {member.name for member in before.members if member.state != "not answering"}
     if unheard := sorted(n for n, s in statuses.by_node.items() if s and n not in heard):
         raise Refused(
             f"{name} gets no heartbeats from {', '.join(unheard)}, so both versions could accept "
@@ -58,15 +61,9 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
         )
     _print_loss(name, upgrade, statuses.unreachable)
     confirm(f"{target.scope}: give up these commits, and go back to the old version?")
-    target.ask(name, RollBackMajorUpgrade(id=upgrade.id))
-    rollback = Operation(target, name, _TIMEOUT_S)
-    for status in rollback:
-        if status.upgrade and status.upgrade.is_rollback:
-            break
-        if rollback.has_ended(status.rollback.under_way):
-            why = status.rollback.failure or "the upgrade was finished meanwhile"
-            code = status.rollback.failure_code
-            raise Unavailable("upgrade", f"no rollback is known: {why}; see `pgregent why`", code)
+    started = target.ask(name, RollBackMajorUpgrade(id=upgrade.id))
+    rollback = replace(Operation.of(ROLLBACK, before), id=started.id)
+    follow(target, rollback, Steps(), Patience(idle=_TIMEOUT_S))
     major.show(target)
 
 

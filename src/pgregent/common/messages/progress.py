@@ -1,0 +1,233 @@
+"""Tells from a status how far an operation has come.
+
+An agent applies these functions to its own status, and lists the results under the operations' IDs.
+A caller applies them itself only if no agent lists the ID: the agent has restarted, is of release
+0.7, or was asked through Patroni's routes. So a success always rests on the operation's effect, and
+never on the fact that it is no longer under way.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from pgregent.common.messages.operations import StartSwitchover
+from pgregent.common.messages.status import FAILED, RUNNING, SUCCEEDED, OperationStatus, Status
+from pgregent.core.types import operation_kinds as kinds
+from pgregent.core.types.register import ANALYZING, CANCELLED
+from pgregent.core.types.settings import site_key
+
+REMOVAL = "removal"
+ACCEPTED_LOSS = "accepted_loss"
+"""The kinds of operations besides those of `operation_kinds`, which heartbeats announce."""
+_FORGOTTEN = "its agent gives no reason, and may have been restarted"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Operation:
+    """What the agent of `member` was asked to do in `term`. From the fields that its kind uses,
+    `judge_operation` tells how it has ended."""
+
+    kind: str
+    member: str
+    term: int
+    id: str = ""
+    """The ID in the agent's answer."""
+    other: str = ""
+    """The candidate of a switchover, or the member that is removed."""
+    site: str = ""
+    """The site to which a switchover leads."""
+    postmaster: int | None = None
+    """The process that a restart ends."""
+    incarnation: str = ""
+    """The data that a reinitialization replaces."""
+    timeline: int = 0
+    """The first timeline of a restored cluster."""
+
+    @classmethod
+    def of(cls, kind: str, before: Status) -> Operation:
+        """Return an operation of the member that has reported this status before the request."""
+        return cls(
+            kind=kind,
+            member=before.name,
+            term=before.term,
+            postmaster=before.processes.postmaster,
+            incarnation=before.own.incarnation,
+        )
+
+    @classmethod
+    def of_switchover(cls, leader: str, request: StartSwitchover) -> Operation:
+        """Return the switchover that this request starts on the member `leader`."""
+        return cls(
+            kind=kinds.SWITCHOVER,
+            member=leader,
+            term=request.term,
+            other=request.candidate,
+            site="" if request.candidate else request.site,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Result:
+    outcome: str
+    step: str
+    code: str = ""
+
+
+def judge_operation(operation: Operation, status: Status, *, has_begun: bool) -> OperationStatus:
+    """Return the operation's progress according to `status`. It `has_begun` once the agent's core
+    has taken the request: before that, an operation that is not under way has not failed."""
+    has_ended = has_begun and not is_under_way(operation, status)
+    found = _JUDGES[operation.kind](operation, status, has_ended)
+    usual_codes = {RUNNING: status.state_code, FAILED: "operation_failed", SUCCEEDED: ""}
+    return OperationStatus(
+        id=operation.id,
+        kind=operation.kind,
+        step=found.step,
+        outcome=found.outcome,
+        code=found.code or usual_codes[found.outcome],
+    )
+
+
+def is_under_way(operation: Operation, status: Status) -> bool:
+    """Whether the member whose status this is works on such an operation."""
+    return {
+        kinds.SWITCHOVER: status.switchover,
+        kinds.RESTART: status.restarting,
+        kinds.REINIT: status.reinitializing,
+        kinds.UPGRADE: status.upgrade is not None and status.upgrade.pending,
+        kinds.ROLLBACK: status.rollback.under_way,
+        kinds.RESTORE: status.restore.under_way,
+        REMOVAL: operation.other in status.removing,
+        ACCEPTED_LOSS: status.loss is not None and status.loss.under_way,
+    }[operation.kind]
+
+
+def _switchover(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    """Judge by any member's status. Only the old leader's can show that it has given up."""
+    old = operation.member
+    if status.state_code == "script" and status.name == status.leader:
+        return _Result(RUNNING, f"{status.name}: {status.own.why}")
+    if status.standby_leader not in (None, old):
+        return _new_leader(operation, status)
+    if status.term > operation.term:
+        if status.serving:
+            return _new_leader(operation, status)
+        return _Result(RUNNING, f"new primary: {status.primary} for term {status.term}")
+    if status.register and status.register.electing and status.register.longest_lease:
+        return _Result(RUNNING, f"write downtime: {status.own.why}")
+    member = status.member(old)
+    why = (member and member.why) or status.why
+    if not (status.serving or status.standby_leader):
+        return _Result(RUNNING, f"write downtime: {why}")
+    if has_ended and status.name == old:
+        why = f"{old} is still the primary: {status.switchover_failure or _FORGOTTEN}"
+        return _Result(FAILED, why, status.switchover_failure_code)
+    return _Result(RUNNING, f"in progress: {why}")
+
+
+def _new_leader(operation: Operation, status: Status) -> _Result:
+    """Judge a switchover after which a new term serves, or a standby cluster has a new leader."""
+    new = status.leader
+    member = status.member(new)
+    if new == operation.member:
+        why = f"{new} is still the primary, after an election"
+    elif operation.other not in ("", new):
+        why = f"{new} became the primary instead of {operation.other}"
+    elif operation.site and site_key((member and member.site) or "") != site_key(operation.site):
+        why = f"{new} became the primary, but is not in site {operation.site}"
+    elif status.standby_leader:
+        return _Result(SUCCEEDED, f"new standby leader: {new}")
+    else:
+        return _Result(SUCCEEDED, f"new primary: {new} for term {status.term}")
+    is_blocked = status.verdict.condition == "commits_blocked"
+    return _Result(FAILED, f"{why}; {status.why}" if is_blocked else why)
+
+
+def _restart(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    is_new = status.processes.postmaster not in (None, operation.postmaster)
+    if has_ended and not is_new:
+        why = status.restart_failure or status.own.why
+        return _Result(FAILED, f"restart failed: {why}", status.restart_failure_code)
+    works = status.state == "running" and (status.primary != status.name or status.serving)
+    if is_new and works and not status.restarting:
+        return _Result(SUCCEEDED, "restarted")
+    return _Result(RUNNING, status.own.why)
+
+
+def _reinit(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    is_replaced = status.own.incarnation != operation.incarnation
+    if status.clone_failure if is_replaced else has_ended:
+        return _Result(FAILED, f"rebuild failed: {status.clone_failure or status.own.why}")
+    if is_replaced and status.reads_archive:
+        return _Result(SUCCEEDED, "rebuilt and restoring WAL from the archive")
+    if is_replaced and status.own.state == "streaming":
+        return _Result(SUCCEEDED, "rebuilt and streaming")
+    return _Result(RUNNING, status.own.why)
+
+
+def _removal(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    if status.member(operation.other) is not None:
+        if has_ended:
+            return _Result(FAILED, f"removal failed: {status.own.why}")
+    # An agent that has just started does not know the members until it has read the DCS.
+    elif status.dcs.ok and not status.dcs.lost:
+        return _Result(SUCCEEDED, "removed")
+    return _Result(RUNNING, status.own.why)
+
+
+def _accepted_loss(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    if status.primary == status.name:
+        if status.serving:
+            return _Result(SUCCEEDED, "promoted")
+    elif has_ended and (loss := status.loss):
+        why = loss.given_up or status.own.why
+        return _Result(FAILED, f"promotion was canceled: {why}", loss.given_up_code)
+    return _Result(RUNNING, status.own.why)
+
+
+def _restore(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    last = status.register.restore if status.register else None
+    if last is not None and last.term == operation.timeline:
+        if status.own.serving:
+            return _Result(SUCCEEDED, "restored")
+    elif has_ended:
+        why = f"no restore is known: {status.restore.failure or _FORGOTTEN}; see `pgregent why`"
+        return _Result(FAILED, why, status.restore.failure_code)
+    return _Result(RUNNING, f"{status.name}: {status.own.why}")
+
+
+def _rollback(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    if status.upgrade and status.upgrade.is_rollback:
+        return _Result(SUCCEEDED, "rolled back")
+    if has_ended:
+        why = status.rollback.failure or "the upgrade was finished, or the agent was restarted"
+        why = f"no rollback is known: {why}; see `pgregent why`"
+        return _Result(FAILED, why, status.rollback.failure_code)
+    return _Result(RUNNING, status.own.why)
+
+
+def _upgrade(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    """Judge by any member's status. The ID is the version of the register that begins it."""
+    upgrade = status.upgrade
+    if upgrade is None or str(upgrade.id) != operation.id:
+        if status.register and status.register.seq >= int(operation.id):
+            return _Result(FAILED, "the primary could not begin it; see `pgregent why`")
+        return _Result(RUNNING, "")
+    if upgrade.phase == CANCELLED:
+        return _Result(FAILED, f"cancelled: {upgrade.why}")
+    if upgrade.pending or upgrade.phase == ANALYZING:
+        return _Result(RUNNING, upgrade.step or upgrade.phase)
+    if upgrade.why:
+        return _Result(FAILED, f"incomplete: {upgrade.why}")
+    return _Result(SUCCEEDED, f"the cluster runs PostgreSQL {upgrade.major}")
+
+
+_JUDGES: Mapping[str, Callable[[Operation, Status, bool], _Result]] = {
+    kinds.SWITCHOVER: _switchover,
+    kinds.RESTART: _restart,
+    kinds.REINIT: _reinit,
+    kinds.UPGRADE: _upgrade,
+    kinds.ROLLBACK: _rollback,
+    kinds.RESTORE: _restore,
+    REMOVAL: _removal,
+    ACCEPTED_LOSS: _accepted_loss,
+}

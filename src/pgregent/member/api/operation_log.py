@@ -1,0 +1,90 @@
+"""The operations that this agent has started on request, which its status lists."""
+
+import secrets
+from collections.abc import Generator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+
+from pgregent.common.messages.progress import ACCEPTED_LOSS, REMOVAL, Operation, judge_operation
+from pgregent.common.messages.request import Started
+from pgregent.common.messages.status import RUNNING, OperationStatus, Status
+from pgregent.core import events
+from pgregent.core.state import State
+from pgregent.core.types import operation_kinds as kinds
+
+_KEPT = 10
+"""How many operations are listed."""
+_EVENTS: Mapping[str, type[events.Event]] = {
+    kinds.SWITCHOVER: events.Switchover,
+    kinds.RESTART: events.Restart,
+    kinds.REINIT: events.Reinitialize,
+    kinds.ROLLBACK: events.RollBackUpgrade,
+    kinds.RESTORE: events.CutOver,
+    REMOVAL: events.Remove,
+    ACCEPTED_LOSS: events.AcceptLoss,
+}
+"""The event that begins each kind of operation in the core."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    operation: Operation
+    has_begun: bool = False
+    end: OperationStatus | None = None
+
+
+class OperationLog:
+    """It is only in memory. An ID is random, so a restarted agent never lists an earlier one."""
+
+    def __init__(self) -> None:
+        self._entries: dict[str, _Entry] = {}
+        self._under_way: tuple[object, ...] = ()
+
+    @contextmanager
+    def starting(self, operation: Operation) -> Generator[Started]:
+        """List the operation, and yield the answer with its ID. The block has to post its event. If
+        the block raises an error, the operation is not listed."""
+        started = Started(id=secrets.token_hex(8))
+        self._entries[started.id] = _Entry(replace(operation, id=started.id))
+        try:
+            yield started
+        except BaseException:
+            self._entries.pop(started.id, None)
+            raise
+        for old in list(self._entries)[:-_KEPT]:
+            del self._entries[old]
+
+    def note_step(self, state: State, event: events.Event) -> bool:
+        """Note that the core has handled an event. Return whether an operation may have ended, so
+        that `update` is due: a later operation could blur its outcome."""
+        unfinished = [entry for entry in self._entries.values() if entry.end is None]
+        if not unfinished:
+            return False
+        before = self._under_way
+        self._under_way = _under_way(state)
+        for entry in unfinished:
+            if not entry.has_begun and isinstance(event, _EVENTS[entry.operation.kind]):
+                entry.has_begun = True
+                return True
+        return self._under_way != before
+
+    def update(self, status: Status) -> list[OperationStatus]:
+        """Judge the unfinished operations by this member's status, and return all operations, the
+        oldest first. An outcome never changes."""
+        listed: list[OperationStatus] = []
+        for entry in self._entries.values():
+            found = entry.end or judge_operation(entry.operation, status, has_begun=entry.has_begun)
+            entry.end = None if found.outcome == RUNNING else found
+            listed.append(found)
+        if status.upgrade is not None:  # The register records it, so every member lists it.
+            upgrade = replace(Operation.of(kinds.UPGRADE, status), id=str(status.upgrade.id))
+            listed.insert(0, judge_operation(upgrade, status, has_begun=True))
+        return listed
+
+
+def _under_way(state: State) -> tuple[object, ...]:
+    """Return a value that changes whenever the core begins or ends an operation."""
+    own = state.operations
+    parts = (own.switchover, own.restart, own.reinit, own.accepted_loss)
+    parts += (own.upgrade_work.rollback, own.restore_work.request)
+    return (*(part is None for part in parts), *own.removals)

@@ -1,0 +1,77 @@
+"""A request's ID leads to its operation in the status, and the outcome there is final."""
+
+from dataclasses import replace
+
+import pytest
+
+from pgregent.common.client.client import Client
+from pgregent.common.messages.operations import RestartServer
+from pgregent.common.messages.status import FAILED, RUNNING, SUCCEEDED, ProcessIds
+from pgregent.core.errors import Refused
+from pgregent.core.events import Event, Restart, Tick
+from pgregent.core.operations.restart import begin_restart, end_restart
+from pgregent.core.reasons import ELECTION_STARTED
+from pgregent.member.api.node import Node
+from pgregent.member.api.status import own_status, run_id
+from tests.member.api.switchover_helpers import KEY, operations
+from tests.rigs.api.members import LOOPBACK, node, served, standby
+
+OLD = ProcessIds(postmaster=1)
+
+
+@pytest.fixture
+def member() -> Node:
+    return node(standby(), processes=lambda: OLD)
+
+
+async def request_restart(member: Node, *, begins: bool = True) -> str:
+    """Return the ID. Unless it `begins`, the core has yet to take the request."""
+    posted: list[Event] = []
+    async with served(member, operations(member, posted.append).routes()) as port:
+        request = RestartServer(started_at=run_id(member.state))
+        started = await Client(KEY).ask("n2", (LOOPBACK, port), request)
+    if begins:
+        begin_restart(member.state, Restart())
+        member.operations.note_step(member.state, *posted)
+    return started.id
+
+
+def outcome_of(member: Node, operation_id: str) -> str:
+    found = own_status(member).operation(operation_id)
+    assert found is not None
+    return found.outcome
+
+
+def complete_restart(member: Node) -> None:
+    member.state.operations.restart = None
+    member.processes = lambda: replace(OLD, postmaster=2)
+
+
+async def test_a_request_that_the_core_has_not_taken_has_not_failed(member: Node) -> None:
+    restart = await request_restart(member, begins=False)
+    member.operations.note_step(member.state, Tick())
+    assert outcome_of(member, restart) == RUNNING
+    member.operations.note_step(member.state, Restart())
+    assert outcome_of(member, restart) == FAILED
+
+
+async def test_a_later_restart_does_not_turn_a_failure_into_a_success(member: Node) -> None:
+    first = await request_restart(member)
+    assert not member.operations.note_step(member.state, Tick())
+    end_restart(member.state, ELECTION_STARTED)
+    assert member.operations.note_step(member.state, Tick())
+    second = await request_restart(member)
+    assert outcome_of(member, second) == RUNNING
+    complete_restart(member)
+    listed = [(one.id, one.kind, one.outcome, one.code) for one in own_status(member).operations]
+    assert listed == [
+        (first, "restart", FAILED, ELECTION_STARTED.code),
+        (second, "restart", SUCCEEDED, ""),
+    ]
+
+
+async def test_a_refused_request_is_not_listed(member: Node) -> None:
+    restart = await request_restart(member)
+    with pytest.raises(Refused):
+        await request_restart(member)
+    assert [one.id for one in own_status(member).operations] == [restart]
