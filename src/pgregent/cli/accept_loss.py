@@ -10,7 +10,7 @@ from pgregent.common.messages.operations import PromoteWithLoss
 from pgregent.common.messages.progress import ACCEPTED_LOSS, Operation
 from pgregent.common.messages.status import LossStatus, MissingMember, WalEnd
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.follow import Patience, follow, require_commits
+from pgregent.operations.client.follow import Timeouts, follow, require_commits
 from pgregent.operations.client.members import require_member, require_register
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.succession import longest_lease
@@ -45,7 +45,7 @@ def accept_loss(target: Target, candidate: str | None, force: bool) -> None:
     promotion = replace(Operation.of(ACCEPTED_LOSS, status), id=target.ask(candidate, request).id)
     click.echo(f"{candidate}: promotion requested")
     steps = Steps()
-    follow(target, promotion, steps, Patience(idle=_TIMEOUT_S + longest_lease(status)))
+    follow(target, promotion, steps, Timeouts(idle=_TIMEOUT_S + longest_lease(status)))
     require_commits(target, f"{candidate} is promoted")
     click.echo(f"Successfully failed over to {candidate!r} after {steps.seconds:.1f} s")
 

@@ -13,7 +13,7 @@ from pgregent.common.messages.situation import Situation
 from pgregent.common.messages.status import RUNNING, Status
 from pgregent.core.errors import Refused
 from pgregent.core.types.operation_kinds import REINIT
-from pgregent.operations.client.follow import Patience, follow
+from pgregent.operations.client.follow import Timeouts, follow
 from pgregent.operations.client.members import require_status, select_members
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.target import Target, poll_agents_or_fail
@@ -99,6 +99,6 @@ def _follow_rebuild(target: Target, rebuild: Operation, *, waits: bool, in_place
         return not waits and (is_replaced or (status.reinitializing and not in_place))
 
     steps = Steps()
-    found = follow(target, rebuild, steps, Patience(idle=_TIMEOUT_S), until=may_return).operation
+    found = follow(target, rebuild, steps, Timeouts(idle=_TIMEOUT_S), until=may_return).operation
     outcome = "rebuild started" if found.outcome == RUNNING else found.step
     click.echo(f"{rebuild.member}: {outcome} after {steps.seconds:.1f} s")

@@ -15,7 +15,7 @@ from pgregent.core.errors import Refused, Unavailable
 from pgregent.member.config import strict_mode
 from pgregent.member.health.verdict import RELEASE_COMMAND
 from pgregent.operations.client.dynamic_config import read_stored, store_config
-from pgregent.operations.client.follow import Patience, follow
+from pgregent.operations.client.follow import Timeouts, follow
 from pgregent.operations.client.output import Steps, warn
 from pgregent.operations.client.target import Target, poll_agents_or_fail
 lazy from pgregent.member.config.load import parse_stored
@@ -77,7 +77,7 @@ def command(target: Target, name: str, *, strict: bool | None, force: bool) -> N
         _end_strict_mode(target)
     steps = Steps()
     removal = replace(Operation.of(REMOVAL, status), id=started.id, other=name)
-    follow(target, removal, steps, Patience(total=_TIMEOUT_S))
+    follow(target, removal, steps, Timeouts(total=_TIMEOUT_S))
     click.echo(f"{name}: removed after {steps.seconds:.1f} s")
     try:
         _warn_of_kept_slot(target, name, status)

@@ -65,11 +65,23 @@ class Operation:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Result:
     outcome: str
     step: str
     code: str = ""
+
+
+def _running(step: str) -> _Result:
+    return _Result(outcome=RUNNING, step=step)
+
+
+def _succeeded(step: str) -> _Result:
+    return _Result(outcome=SUCCEEDED, step=step)
+
+
+def _failed(why: str, code: str = "") -> _Result:
+    return _Result(outcome=FAILED, step=why, code=code)
 
 
 def judge_operation(operation: Operation, status: Status, *, has_begun: bool) -> OperationStatus:
@@ -105,23 +117,23 @@ def _switchover(operation: Operation, status: Status, has_ended: bool) -> _Resul
     """Judge by any member's status. Only the old leader's can show that it has given up."""
     old = operation.member
     if status.state_code == "script" and status.name == status.leader:
-        return _Result(RUNNING, f"{status.name}: {status.own.why}")
+        return _running(f"{status.name}: {status.own.why}")
     if status.standby_leader not in (None, old):
         return _new_leader(operation, status)
     if status.term > operation.term:
         if status.serving:
             return _new_leader(operation, status)
-        return _Result(RUNNING, f"new primary: {status.primary} for term {status.term}")
+        return _running(f"new primary: {status.primary} for term {status.term}")
     if status.register and status.register.electing and status.register.longest_lease:
-        return _Result(RUNNING, f"write downtime: {status.own.why}")
+        return _running(f"write downtime: {status.own.why}")
     member = status.member(old)
     why = (member and member.why) or status.why
     if not (status.serving or status.standby_leader):
-        return _Result(RUNNING, f"write downtime: {why}")
+        return _running(f"write downtime: {why}")
     if has_ended and status.name == old:
         why = f"{old} is still the primary: {status.switchover_failure or _FORGOTTEN}"
-        return _Result(FAILED, why, status.switchover_failure_code)
-    return _Result(RUNNING, f"in progress: {why}")
+        return _failed(why, status.switchover_failure_code)
+    return _running(f"in progress: {why}")
 
 
 def _new_leader(operation: Operation, status: Status) -> _Result:
@@ -135,74 +147,75 @@ def _new_leader(operation: Operation, status: Status) -> _Result:
     elif operation.site and site_key((member and member.site) or "") != site_key(operation.site):
         why = f"{new} became the primary, but is not in site {operation.site}"
     elif status.standby_leader:
-        return _Result(SUCCEEDED, f"new standby leader: {new}")
+        return _succeeded(f"new standby leader: {new}")
     else:
-        return _Result(SUCCEEDED, f"new primary: {new} for term {status.term}")
+        return _succeeded(f"new primary: {new} for term {status.term}")
     is_blocked = status.verdict.condition == "commits_blocked"
-    return _Result(FAILED, f"{why}; {status.why}" if is_blocked else why)
+    return _failed(f"{why}; {status.why}" if is_blocked else why)
 
 
 def _restart(operation: Operation, status: Status, has_ended: bool) -> _Result:
     is_new = status.processes.postmaster not in (None, operation.postmaster)
     if has_ended and not is_new:
         why = status.restart_failure or status.own.why
-        return _Result(FAILED, f"restart failed: {why}", status.restart_failure_code)
+        return _failed(f"restart failed: {why}", status.restart_failure_code)
     works = status.state == "running" and (status.primary != status.name or status.serving)
     if is_new and works and not status.restarting:
-        return _Result(SUCCEEDED, "restarted")
-    return _Result(RUNNING, status.own.why)
+        return _succeeded("restarted")
+    return _running(status.own.why)
 
 
 def _reinit(operation: Operation, status: Status, has_ended: bool) -> _Result:
     is_replaced = status.own.incarnation != operation.incarnation
-    if status.clone_failure if is_replaced else has_ended:
-        return _Result(FAILED, f"rebuild failed: {status.clone_failure or status.own.why}")
+    has_failed = bool(status.clone_failure) if is_replaced else has_ended
+    if has_failed:
+        return _failed(f"rebuild failed: {status.clone_failure or status.own.why}")
     if is_replaced and status.reads_archive:
-        return _Result(SUCCEEDED, "rebuilt and restoring WAL from the archive")
+        return _succeeded("rebuilt and restoring WAL from the archive")
     if is_replaced and status.own.state == "streaming":
-        return _Result(SUCCEEDED, "rebuilt and streaming")
-    return _Result(RUNNING, status.own.why)
+        return _succeeded("rebuilt and streaming")
+    return _running(status.own.why)
 
 
 def _removal(operation: Operation, status: Status, has_ended: bool) -> _Result:
-    if status.member(operation.other) is not None:
-        if has_ended:
-            return _Result(FAILED, f"removal failed: {status.own.why}")
+    is_listed = status.member(operation.other) is not None
+    if is_listed and has_ended:
+        return _failed(f"removal failed: {status.own.why}")
     # An agent that has just started does not know the members until it has read the DCS.
-    elif status.dcs.ok and not status.dcs.lost:
-        return _Result(SUCCEEDED, "removed")
-    return _Result(RUNNING, status.own.why)
+    if not is_listed and status.dcs.ok and not status.dcs.lost:
+        return _succeeded("removed")
+    return _running(status.own.why)
 
 
 def _accepted_loss(operation: Operation, status: Status, has_ended: bool) -> _Result:
     if status.primary == status.name:
         if status.serving:
-            return _Result(SUCCEEDED, "promoted")
+            return _succeeded("promoted")
     elif has_ended and (loss := status.loss):
         why = loss.given_up or status.own.why
-        return _Result(FAILED, f"promotion was canceled: {why}", loss.given_up_code)
-    return _Result(RUNNING, status.own.why)
+        return _failed(f"promotion was canceled: {why}", loss.given_up_code)
+    return _running(status.own.why)
 
 
 def _restore(operation: Operation, status: Status, has_ended: bool) -> _Result:
     last = status.register.restore if status.register else None
     if last is not None and last.term == operation.timeline:
         if status.own.serving:
-            return _Result(SUCCEEDED, "restored")
+            return _succeeded("restored")
     elif has_ended:
         why = f"no restore is known: {status.restore.failure or _FORGOTTEN}; see `pgregent why`"
-        return _Result(FAILED, why, status.restore.failure_code)
-    return _Result(RUNNING, f"{status.name}: {status.own.why}")
+        return _failed(why, status.restore.failure_code)
+    return _running(f"{status.name}: {status.own.why}")
 
 
 def _rollback(operation: Operation, status: Status, has_ended: bool) -> _Result:
     if status.upgrade and status.upgrade.is_rollback:
-        return _Result(SUCCEEDED, "rolled back")
+        return _succeeded("rolled back")
     if has_ended:
         why = status.rollback.failure or "the upgrade was finished, or the agent was restarted"
         why = f"no rollback is known: {why}; see `pgregent why`"
-        return _Result(FAILED, why, status.rollback.failure_code)
-    return _Result(RUNNING, status.own.why)
+        return _failed(why, status.rollback.failure_code)
+    return _running(status.own.why)
 
 
 def _upgrade(operation: Operation, status: Status, has_ended: bool) -> _Result:
@@ -210,15 +223,15 @@ def _upgrade(operation: Operation, status: Status, has_ended: bool) -> _Result:
     upgrade = status.upgrade
     if upgrade is None or str(upgrade.id) != operation.id:
         if status.register and status.register.seq >= int(operation.id):
-            return _Result(FAILED, "the primary could not begin it; see `pgregent why`")
-        return _Result(RUNNING, "")
+            return _failed("the primary could not begin it; see `pgregent why`")
+        return _running("")
     if upgrade.phase == CANCELLED:
-        return _Result(FAILED, f"cancelled: {upgrade.why}")
+        return _failed(f"cancelled: {upgrade.why}")
     if upgrade.pending or upgrade.phase == ANALYZING:
-        return _Result(RUNNING, upgrade.step or upgrade.phase)
+        return _running(upgrade.step or upgrade.phase)
     if upgrade.why:
-        return _Result(FAILED, f"incomplete: {upgrade.why}")
-    return _Result(SUCCEEDED, f"the cluster runs PostgreSQL {upgrade.major}")
+        return _failed(f"incomplete: {upgrade.why}")
+    return _succeeded(f"the cluster runs PostgreSQL {upgrade.major}")
 
 
 _JUDGES: Mapping[str, Callable[[Operation, Status, bool], _Result]] = {

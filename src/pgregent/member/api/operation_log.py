@@ -34,7 +34,7 @@ class _Entry:
 
 
 class OperationLog:
-    """It is only in memory. An ID is random, so a restarted agent never lists an earlier one."""
+    """Keeps the operations in memory. IDs are random, so a restarted agent repeats none."""
 
     def __init__(self) -> None:
         self._entries: dict[str, _Entry] = {}

@@ -111,7 +111,7 @@ def describe_outage(statuses: Statuses) -> str:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Patience:
+class Timeouts:
     """How many seconds a command waits for a member, and how often it asks."""
 
     idle: float = math.inf
@@ -183,15 +183,15 @@ def follow(
     target: Target,
     operation: Operation,
     steps: Steps,
-    patience: Patience,
+    timeouts: Timeouts,
     *,
     until: Callable[[Status], bool] = lambda _: False,
 ) -> Progress:
     """Print the steps of an operation until it has succeeded, or `until` holds for its status.
-    Raises Unavailable if it fails, or outlasts the patience."""
+    Raises Unavailable if it fails, or takes too long."""
     tracker = Tracker(operation)
     name = None if operation.kind in _OF_CLUSTER else operation.member
-    watch = Watch(target, name, steps, patience)
+    watch = Watch(target, name, steps, timeouts)
     for statuses in watch.polls():
         if (progress := tracker.advance(statuses)) is None:
             continue
@@ -210,29 +210,29 @@ def follow(
 class Watch:
     """Waits for the member `name`, or without a name for whoever may lead the cluster."""
 
-    def __init__(self, target: Target, name: str | None, steps: Steps, patience: Patience) -> None:
+    def __init__(self, target: Target, name: str | None, steps: Steps, timeouts: Timeouts) -> None:
         self._target = target
         self._name = name
         self._steps = steps
-        self._patience = patience
+        self._timeouts = timeouts
         self.clock = IdleClock((lambda status: status.name == name) if name else leads_or_may_lead)
 
     def polls(self) -> Iterator[Statuses]:
-        """Yield the statuses until the patience has run out. Raises Unavailable if the member's
+        """Yield the statuses until a timeout has passed. Raises Unavailable if the member's
         agent stops answering."""
-        patience = self._patience
+        timeouts = self._timeouts
         answered_at = time.monotonic()
-        for statuses in polls(self._target, every=patience.every):
+        for statuses in polls(self._target, every=timeouts.every):
             if self._name is None or statuses.by_node.get(self._name):
                 answered_at = time.monotonic()
-            elif time.monotonic() - answered_at > time_limit(patience.silence):
+            elif time.monotonic() - answered_at > time_limit(timeouts.silence):
                 last = f"; last state: {self._steps.last}" if self._steps.last else ""
                 why = f"stopped answering: start it, and see `pgregent why`{last}"
                 raise Unavailable(f"agent {self._name}", why)
             yield statuses
-            if self.clock.advance(statuses) >= patience.idle:
+            if self.clock.advance(statuses) >= timeouts.idle:
                 return
-            if self._steps.seconds >= patience.total:
+            if self._steps.seconds >= timeouts.total:
                 return
 
     def answers(self) -> Iterator[Status]:
@@ -243,7 +243,7 @@ class Watch:
         raise self.timeout(f"member {self._name}")
 
     def timeout(self, subject: str) -> Unavailable:
-        """Return the error for a wait whose patience has run out."""
-        waited = min(self._patience.total, round(self._steps.seconds))
+        """Return the error for a wait that has timed out."""
+        waited = min(self._timeouts.total, round(self._steps.seconds))
         last = self._steps.last or "no agent answers"
         return Unavailable(subject, f"not finished after {waited:g} s: {last}")

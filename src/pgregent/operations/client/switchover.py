@@ -9,7 +9,7 @@ from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.reasons import UNLOGGED_TABLES
 from pgregent.operations.client.follow import (
-    Patience,
+    Timeouts,
     follow,
     polls,
     require_commits,
@@ -84,8 +84,8 @@ def switch_over(
         Operation.of_switchover(primary, request), id=target.ask(primary, request).id
     )
     steps.show(f"switchover requested from {primary}")
-    patience = Patience(idle=_TIMEOUT_S + longest_lease(status), every=_POLL_S)
-    end = follow(target, operation, steps, patience)
+    timeouts = Timeouts(idle=_TIMEOUT_S + longest_lease(status), every=_POLL_S)
+    end = follow(target, operation, steps, timeouts)
     steps.show(end.operation.step)
     new = end.status.leader
     require_commits(target, f"{new} has taken over from {primary}")

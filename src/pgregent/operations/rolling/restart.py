@@ -13,7 +13,7 @@ from pgregent.common.utilities.parameter_names import STANDBY_MINIMUMS
 from pgregent.common.utilities.wal_names import parse_lsn
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types import operation_kinds
-from pgregent.operations.client.follow import Patience, Watch, follow
+from pgregent.operations.client.follow import Timeouts, Watch, follow
 from pgregent.operations.client.members import require_status
 from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.target import Target, poll_agents
@@ -134,7 +134,7 @@ def _after_replay(
     limits."""
     end: int | None = None
     steps = Steps()
-    for status in Watch(target, name, steps, Patience(total=limit)).answers():
+    for status in Watch(target, name, steps, Timeouts(total=limit)).answers():
         own = status.own
         if status.primary != primary:
             yield status
@@ -175,5 +175,5 @@ def restart_member(
     say(f"{name}: restart requested")
     steps = Steps()
     restart = replace(Operation.of(operation_kinds.RESTART, before), id=started.id)
-    follow(target, restart, steps, Patience(total=limit))
+    follow(target, restart, steps, Timeouts(total=limit))
     say(f"{name}: restarted after {steps.seconds:.1f} s")

@@ -28,7 +28,7 @@ from pgregent.operations.backups.restore.messages import (
     UndoPlan,
 )
 from pgregent.operations.backups.restore.request import RestoreRequest
-from pgregent.operations.client.follow import Patience, follow, leads_or_may_lead, polls
+from pgregent.operations.client.follow import Timeouts, follow, leads_or_may_lead, polls
 from pgregent.operations.client.members import (
     require_member,
     require_status,
@@ -247,8 +247,8 @@ class Restore:
         restore = Operation(
             kind=RESTORE, member=name, term=timeline, id=started.id, timeline=timeline
         )
-        patience = Patience(silence=_NO_ANSWER_S, every=_POLL_S)
-        if last := _last_restore(follow(self._target, restore, self._steps, patience).status):
+        timeouts = Timeouts(silence=_NO_ANSWER_S, every=_POLL_S)
+        if last := _last_restore(follow(self._target, restore, self._steps, timeouts).status):
             self._common["after"] = last.id
 
     def old_data(self) -> dict[str, str]:

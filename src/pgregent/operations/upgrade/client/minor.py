@@ -4,7 +4,7 @@ tables have rows is restarted too."""
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.status import Status
 from pgregent.core.errors import Refused, Unavailable
-from pgregent.operations.client.follow import Patience, Watch
+from pgregent.operations.client.follow import Timeouts, Watch
 from pgregent.operations.client.members import require_status
 from pgregent.operations.client.output import Steps, say, warn
 from pgregent.operations.client.running_work import warn_of_running_work
@@ -64,7 +64,7 @@ def _require_version(target: Target, name: str, before: Status, version: str) ->
     major, minor = map(int, version.split("."))
     old = (None, before.processes.postmaster)
     steps = Steps()
-    for status in Watch(target, name, steps, Patience(idle=_START_S)).answers():
+    for status in Watch(target, name, steps, Timeouts(idle=_START_S)).answers():
         if status.state == "running" and status.processes.postmaster not in old:
             break
         steps.show(status.own.why)

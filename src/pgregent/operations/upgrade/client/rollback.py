@@ -9,7 +9,7 @@ from pgregent.common.messages.status import UpgradeStatus
 from pgregent.core.errors import Refused
 from pgregent.core.types.operation_kinds import ROLLBACK
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.operations.client.follow import Patience, follow
+from pgregent.operations.client.follow import Timeouts, follow
 from pgregent.operations.client.members import require_member, require_status
 from pgregent.operations.client.output import Steps, say
 from pgregent.operations.client.target import Target, poll_agents_or_fail
@@ -63,7 +63,7 @@ def run(target: Target, confirm: Callable[[str], None]) -> None:
     confirm(f"{target.scope}: give up these commits, and go back to the old version?")
     started = target.ask(name, RollBackMajorUpgrade(id=upgrade.id))
     rollback = replace(Operation.of(ROLLBACK, before), id=started.id)
-    follow(target, rollback, Steps(), Patience(idle=_TIMEOUT_S))
+    follow(target, rollback, Steps(), Timeouts(idle=_TIMEOUT_S))
     major.show(target)
 
 
