@@ -72,7 +72,7 @@ class Server:
         self.stopping: list[tuple[Connection, Any]] = []
         """The requests to answer once no process is left."""
 
-    def announce(self, event: str, **fields: object) -> None:
+    def broadcast(self, event: str, **fields: object) -> None:
         """Send an event about this server to all clients, and log it."""
         self.clients.broadcast({"event": event, "start": self.start, **fields})
         self.log.add(event, start=self.start, **fields)
@@ -153,7 +153,7 @@ class Server:
             self.killing = True
         else:
             self.kill_all(self.cause)
-        self.announce("exited", cause=self.cause, **ended)
+        self.broadcast("exited", cause=self.cause, **ended)
 
     def on_empty(self) -> None:
         """Report that no process is left, and forget the times that applied to them."""
@@ -161,7 +161,7 @@ class Server:
         self.killing = False
         self.stop_by = self.suspend_at = self.suspended_since = None
         self.set_deadline(None)
-        self.announce("empty")
+        self.broadcast("empty")
         self.answer_stopping()
 
     def answer_stopping(self) -> None:
@@ -223,7 +223,7 @@ class Server:
                 self.sweep()
         elif (kill_at := self.kill_at()) is not None and now >= kill_at:
             self.kill_all("deadline")
-            self.announce("deadline", deadline=self.deadline)
+            self.broadcast("deadline", deadline=self.deadline)
         elif self.stop_by is not None and now >= self.stop_by:
             self.kill_all("stop timeout")
         elif (suspend_at := self.next_suspend()) is not None and now >= suspend_at:
@@ -280,7 +280,7 @@ class Server:
         self.sweep_at = boottime() + _SWEEP_MAX_S
         if self.suspended_since is None:
             self.suspended_since = began
-            self.announce("suspended")
+            self.broadcast("suspended")
 
     def resume(self) -> None:
         """Resume a suspended server if it may run, and report the suspension's length."""
@@ -296,4 +296,4 @@ class Server:
             if pid not in waiting:
                 with contextlib.suppress(OSError):
                     os.kill(pid, signal.SIGCONT)
-        self.announce("resumed", suspended_for=boottime() - since)
+        self.broadcast("resumed", suspended_for=boottime() - since)
