@@ -167,6 +167,7 @@ IN_CI = (
     # At least one slow test of each other area.
     "setup/up/test_tutorial.py",
     "postgres/collations/test_collations.py",
+    "postgres/conf/test_read_back.py::test_maps_are_read_as_postgresql_reads_them_and_read_back_equal[pg15",
     "member/loss_reports/test_lasting_reports.py::test_a_report_outlasts_its_host_until_its_remedy_clears_it",
     "chaos/test_chaos_dcs.py::test_agents_take_the_files[etcd",
     "common/adapters/dcs/etcd/test_etcd.py::test_the_primary_killed",
