@@ -22,6 +22,12 @@ def read_owned_settings(data_dir: Path, owned: Collection[str] = NOT_ALTERED) ->
     return {line.name: line.value or "" for line in lines if line.name in owned}
 
 
+def malformed_names(data_dir: Path) -> set[str]:
+    """Return the parameters that have a malformed line in postgresql.auto.conf. Raises Refused."""
+    lines = parse_lines(_read(data_dir / AUTO_CONF))
+    return {line.name for line in lines if line.name and line.is_malformed}
+
+
 def strip_auto_conf(
     data_dir: Path,
     owner: Owner | None = None,

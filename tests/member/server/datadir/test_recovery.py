@@ -181,6 +181,14 @@ def test_the_commands_own_recovery_settings_count_only_if_that_is_asked_for(
     assert found == {"restore_command": "it's\tleft\\" if keeps else "given"}
 
 
+def test_a_malformed_target_of_the_command_is_refused(tmp_path: Path) -> None:
+    """Without its target, the recovery would replay what the operator wants to undo."""
+    write(tmp_path / "postgresql.auto.conf", "recovery_target_name = before the drop\n")
+    method = BackupBootstrap(ReplicaMethod(name="mine"), {"recovery_target_name": "given"}, True)
+    with pytest.raises(Refused, match="recovery_target_name"):
+        from_backup.recovery_settings(method, tmp_path)
+
+
 async def test_a_recovery_reports_what_it_has_found_and_leaves_a_plain_primary(
     config: ServerConfig, servers: pg.Servers
 ) -> None:

@@ -121,9 +121,16 @@ async def run_command(
 
 
 def recovery_settings(restoration: BackupBootstrap, work_dir: Path) -> dict[str, str]:
-    """Return the method's recovery parameters, and those of its command if they count."""
+    """Return the method's recovery parameters, and those of its command if they count. Raises
+    Refused."""
     found = auto_conf.read_owned_settings(work_dir) if restoration.keep_existing else {}
     left = {name: found[name] for name in found if name.startswith(("recovery_", "restore_"))}
+    # A malformed line has no value, and a recovery without its target would replay all WAL.
+    if left and (malformed := sorted(left.keys() & auto_conf.malformed_names(work_dir))):
+        raise Refused(
+            f"the method's command has written a malformed line for {', '.join(malformed)} to "
+            "postgresql.auto.conf: have it write NAME = 'VALUE'"
+        )
     return {**restoration.recovery, **left}
 
 
