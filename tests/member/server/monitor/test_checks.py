@@ -67,6 +67,15 @@ async def test_a_reload_repeats_only_the_checks_that_ask_for_it(follows_reloads:
     assert await member.observe() == ([] if follows_reloads else ["fault"])
 
 
+async def test_a_promotion_repeats_the_checks_of_the_settings() -> None:
+    member = Member(roles=check.RUNNING, follows_reloads=True)
+    member.texts = []
+    await member.observe(PgState.STANDBY)
+    member.texts = ["fault"]
+    assert await member.observe(PgState.STANDBY) == []
+    assert await member.observe(PgState.PRIMARY) == ["fault"]
+
+
 async def test_a_finding_that_outlasts_a_restart_is_checked_again_soon(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -33,7 +33,7 @@ class Check:
     delay: float = 1.0
     """How long the check waits in a new role or after a reload, so that it delays no election."""
     follows_reloads: bool = False
-    """Whether it is repeated after each reload of the server."""
+    """Whether it is repeated after each reload of the server, and after a promotion."""
     outlasts_server: bool = False
     """Whether its findings stay during a restart, which may happen during an election."""
     is_announced: bool = False
@@ -59,8 +59,11 @@ class _Scheduled:
         if seen.state not in self.check.roles:
             self.cancel()
             return False
+        is_promoted = self.seen is not None and self.seen.state is not seen.state
         self.seen = seen
-        if self.check.follows_reloads and self._loaded_at != self._observer.loaded_at:
+        is_reloaded = self._loaded_at != self._observer.loaded_at
+        # A setting that is harmless on a standby can keep a primary's clients from writing.
+        if self.check.follows_reloads and (is_reloaded or is_promoted):
             self._loaded_at = self._observer.loaded_at
             self.work.make_due(after=self.check.delay)
         return self.work.is_due()
