@@ -44,11 +44,10 @@ class ReadOnly:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Catalog:
-    """What the server's shared catalogs and configuration files say."""
+    """What the server's shared catalogs, statistics and configuration files say."""
 
     role_expires_in: Mapping[str, float]
-    checksum_failures: Mapping[str, int] = frozendict()
-    """Always empty, and sent because release 0.7 requires it. A `Check` reports these."""
+    checksum_failures: Mapping[str, int]
     read_only: tuple[ReadOnly, ...]
     file_errors: tuple[str, ...]
     """The lines of the configuration files that a reload would reject, and why."""

@@ -129,6 +129,9 @@ async def test_a_failed_checksum_is_reported_until_the_count_is_reset(
         os.pwrite(file.fileno(), b"damage", 8000)
     with pytest.raises(psycopg.errors.DataCorrupted):
         await run(server, "SELECT count(*) FROM public.damaged")
-    await reports(server, CHECKSUM_FAILURE, '1 in database "postgres"')
+    await reports(server, CHECKSUM_FAILURE, "checksums")
+    # Anybody can read these problems, so they name no database.
+    problems = (await server.observe()).problems
+    assert not any("postgres" in one.text for one in problems if one.kind == CHECKSUM_FAILURE)
     await run(server, "SELECT pg_stat_reset()")
     await reports(server, CHECKSUM_FAILURE, "")

@@ -6,13 +6,11 @@ import pytest
 
 from pgregent.common.messages.status import ProblemStatus
 from pgregent.common.ports.unchecked import Unchecked
-from pgregent.core import codec
 from pgregent.core.types.observation import Problem
 from pgregent.member.api.metrics import PROBLEMS
 from pgregent.member.health.finding_kinds import KINDS
 from pgregent.operations.doctor.facts import Cluster, OldestId
 from tests.operations.doctor.checks.clusters import (
-    CATALOG,
     found,
     healthy,
     with_catalog,
@@ -50,12 +48,14 @@ def test_a_members_finding_is_reported_once_from_its_heartbeats_or_its_facts() -
     assert found(announced) == once
     assert found(with_facts(announced, "n2", findings=own)) == once
     assert found(with_facts(healthy(), "n2", findings=own)) == once
-    # An agent of release 0.7 also probes for this.
-    assert found(with_catalog(announced, "n2", checksum_failures={'database "shop"': 1})) == once
 
 
-def test_the_probes_have_the_key_that_release_0_7_requires() -> None:
-    assert "checksum_failures" in codec.plain(replace(CATALOG, checksum_failures=frozendict()))
+def test_a_checksum_failure_is_reported_once_whatever_the_probes_find() -> None:
+    own = (Problem(kind="checksum_failure", text="the cause"),)
+    cluster = with_facts(with_problem("n2", "checksum_failure"), "n2", findings=own)
+    once = ["critical checksum_failure n2"]
+    assert found(with_probes(cluster, "n2", catalog=None)) == once
+    assert found(with_catalog(cluster, "n2", checksum_failures={'database "shop"': 1})) == once
 
 
 def test_what_an_agent_could_not_check_is_unknown() -> None:

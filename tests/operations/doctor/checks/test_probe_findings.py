@@ -77,6 +77,7 @@ def test_a_pending_restart_is_reported_once() -> None:
     [
         ({"file_errors": ("line 1",)}, "warning invalid_line n2"),
         ({"unloaded_files": ("pg_hba.conf",)}, "warning reload_needed n2"),
+        ({"checksum_failures": {'database "shop"': 1}}, "critical checksum_failure n2"),
     ],
 )
 def test_a_fault_that_the_catalog_shows(results: dict[str, Any], expected: str) -> None:

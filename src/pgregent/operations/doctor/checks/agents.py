@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pgregent.core.types.problem_kinds import READ_ONLY, WRAPAROUND
+from pgregent.core.types.problem_kinds import CHECKSUM_FAILURE, READ_ONLY, WRAPAROUND
 from pgregent.member.health.finding_kinds import NOTE
 from pgregent.member.health.findings import Finding, finding
 from pgregent.member.health.live import problem_finding
@@ -14,9 +14,10 @@ def check_problems(cluster: Cluster) -> Iterator[Finding]:
     # The leader's facts have the exact ages, which `check_wraparound` reports.
     checked = WRAPAROUND if cluster.leader in cluster.servers() else None
     for name in dict.fromkeys((*cluster.problems, *cluster.facts)):
-        skipped = [checked]
-        # `check_read_only` says in which file the parameter is set.
+        # `check_databases` says which databases have checksum failures.
         catalog = cluster.probes[name].catalog if name in cluster.probes else None
+        skipped = [checked, CHECKSUM_FAILURE if catalog and catalog.checksum_failures else None]
+        # `check_read_only` says in which file the parameter is set.
         if catalog and any(one.is_in_file for one in catalog.read_only):
             skipped.append(READ_ONLY)
         own = cluster.facts[name].findings if name in cluster.facts else ()

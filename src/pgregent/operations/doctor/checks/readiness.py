@@ -76,6 +76,10 @@ def check_logins(cluster: Cluster) -> Iterator[Finding]:
 
 
 def check_databases(cluster: Cluster) -> Iterator[Finding]:
+    for name, catalog in _catalogs(cluster).items():
+        if failures := catalog.checksum_failures:
+            counts = format_list([f"{n} in {where}" for where, n in failures.items()])
+            yield finding("checksum_failure", name, f"pages have failed their checksums: {counts}")
     for name, probes in cluster.probes.items():
         if (found := probes.databases) is None:
             continue

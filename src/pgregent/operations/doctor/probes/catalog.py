@@ -1,4 +1,4 @@
-"""Reads what the shared catalogs and the configuration files hold in store."""
+"""Reads what the shared catalogs, the statistics and the configuration files hold in store."""
 
 from string.templatelib import Template
 from typing import Any, LiteralString
@@ -17,6 +17,10 @@ from pgregent.postgres.queries.read_only import read_only_files
 
 _READ_ONLY = "default_transaction_read_only"
 _PLUGINS = "output_plugin_libraries"
+_CHECKSUMS: LiteralString = """
+SELECT coalesce('database "' || datname || '"', 'shared catalogs') AS name, checksum_failures AS n
+FROM pg_stat_database WHERE checksum_failures > 0 ORDER BY 2 DESC LIMIT 100
+"""
 # The other errors only mean that a change needs a restart. A trial start tests those values.
 _SETTING_ERRORS: LiteralString = """
 SELECT format('line %s of %s: %s', f.sourceline, f.sourcefile, f.error) AS error
@@ -82,6 +86,7 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
         expiry = await rows(_expiry_of([role.user for role in roles if role.password]))
         catalog = Catalog(
             role_expires_in={row["name"]: max(row["left"], -1e10) for row in expiry},
+            checksum_failures={row["name"]: row["n"] for row in await rows(_CHECKSUMS)},
             read_only=tuple(read_only),
             file_errors=tuple(row["error"] for row in errors),
             unloaded_files=tuple(row["file"] for row in await rows(_UNLOADED)),

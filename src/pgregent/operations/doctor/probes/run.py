@@ -109,7 +109,7 @@ async def run_probes(
         # On a disk that hangs, repeated trials would use up the threads of the agent's own loop.
         step("whether PostgreSQL would start", lambda: in_own_loop(server.data_dir, try_starts)),
         step("logins", lambda: try_logins(logins, unchecked)),
-        step("roles, defaults and plugins", lambda: read_catalog(server)),
+        step("roles, checksums, defaults and plugins", lambda: read_catalog(server)),
         step(
             "the databases",
             lambda: visit_databases(server, unchecked, rotation, is_regular=is_regular),
