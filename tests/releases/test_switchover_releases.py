@@ -19,14 +19,15 @@ def test_unlogged_tables_need_the_flag_and_a_subscription_stays_exempt(bin_dir: 
         cluster.start("n1", release=source_of(PREVIOUS)).wait_passing("/primary")
         cluster.start("n2").wait_passing("/replica")
         cluster.sql("n1", "CREATE UNLOGGED TABLE cache AS SELECT 1 AS key")
-        for name in ("fast", "safe"):
-            source = "CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)"
-            cluster.sql("n1", f"CREATE SUBSCRIPTION {name} {source}")
 
         assert cluster.patch("n2", "/config", {"asynchronous_subscriptions": ["fast"]}) == 200
         change = {"postgresql": {"parameters": {"work_mem": "5MB"}}}
         assert cluster.patch("n1", "/config", change) == 200
         cluster.wait_sql("n1", "SHOW work_mem", [("5MB",)])
+        # The primary would raise a subscription that exists before it has applied the exemption.
+        for name in ("fast", "safe"):
+            source = "CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)"
+            cluster.sql("n1", f"CREATE SUBSCRIPTION {name} {source}")
         until("n2 could take over", lambda: cluster.status("n1")["candidates"])
 
         switchover = ("switchover", "--candidate", "n2", "--force")
