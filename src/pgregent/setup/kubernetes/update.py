@@ -7,17 +7,19 @@ replaces next. The chart turns that off (OnDelete), and this module replaces the
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 from pgregent.common.client.statuses import Statuses
 from pgregent.common.messages.configuration import ShowConfig
 from pgregent.common.messages.operations import ExpectRestart, RemoveMember
+from pgregent.common.messages.progress import REMOVAL, Operation
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.types.register import ANALYZING, UPGRADED
-from pgregent.operations.client.follow import require_commits
+from pgregent.operations.client.follow import Timeouts, follow, require_commits
 from pgregent.operations.client.members import require_register
+from pgregent.operations.client.output import Steps
 from pgregent.operations.client.switchover import switch_over_if_harmless
 from pgregent.operations.client.target import Target
 from pgregent.operations.rolling.procedure import RollingChange, roll
@@ -96,7 +98,7 @@ def _update_members(
     release.wait_for(store_early)
     _wait_for_leader(release, goal)
     release.wait_for(partial(configuration.require_strict_choice, len(goal.names)))
-    release.wait_for(partial(_remove_surplus, goal))
+    release.wait_for(partial(_remove_surplus, goal, release.timeout))
     _replace_pods(release, goal, store_early)
     release.wait_for(configuration.store_all)
     change_ca(release, store, store.members_ca, goal.revision)
@@ -206,8 +208,9 @@ def require_leader(goal: Goal, members: Members, overdue: bool) -> None:
     raise Unavailable("primary", why)
 
 
-def _remove_surplus(goal: Goal, members: Members) -> None:
-    """Remove the members beyond the replicas. Raises Unavailable while one is left."""
+def _remove_surplus(goal: Goal, timeout: float, members: Members) -> None:
+    """Remove the members beyond the replicas, each within `timeout` seconds. Raises Unavailable if
+    one is left."""
     if stopping := sorted(members.pods.keys() - set(goal.names)):
         raise Unavailable(f"pod {stopping[0]}", "has not stopped yet")
     status = members.leader_status()
@@ -217,13 +220,16 @@ def _remove_surplus(goal: Goal, members: Members) -> None:
         name: str = member.name
         if name in goal.names or not name.removeprefix(prefix).isdecimal():
             continue
+        removal = replace(Operation.of(REMOVAL, status), other=name)
         if name not in status.removing:
             try:
                 request = RemoveMember(name=name, beat=member.beat)
-                members.target.ask(members.leader, request)
+                removal = replace(removal, id=members.target.ask(members.leader, request).id)
             except Refused as refused:
                 raise Unavailable(f"member {name}", f"cannot be removed yet: {refused}") from None
-        raise Unavailable(f"member {name}", "is being removed")
+        steps = Steps()
+        steps.show(f"removing the member {name}")
+        follow(members.target, removal, steps, Timeouts(total=timeout))
 
 
 def _replace_pods(release: Release, goal: Goal, store_early: Callable[[Members], None]) -> None:
