@@ -197,6 +197,12 @@ def test_the_page_follows_an_operation_that_its_agent_lists(cluster: Cluster, ac
     cluster.wait_healthy()
 
 
+def test_the_page_follows_only_its_own_kinds_of_operations(cluster: Cluster) -> None:
+    member = cluster.standbys()[0]
+    begun = {"operation": {"kind": "unknown", "member": member, "term": 1}}
+    assert post_to_page(cluster, member, {"action": "follow", "begun": begun}).status == 400
+
+
 @pytest.mark.parametrize("way", RESTART_WITH_OVERRIDE)
 def test_the_trial_can_be_overridden(cluster: Cluster, way: str) -> None:
     member = cluster.standbys()[0]

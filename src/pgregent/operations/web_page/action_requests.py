@@ -4,12 +4,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from pgregent.common.messages.json_format import Malformed
 from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.request import Accepted, Request
 from pgregent.common.messages.situation import Situation
 from pgregent.common.messages.warmup import WarmupProgress
+from pgregent.core.types.operation_kinds import REINIT, RESTART, SWITCHOVER
 
 Action = Literal["restart", "reinitialize", "switchover"]
+_KINDS = (RESTART, REINIT, SWITCHOVER)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -23,6 +26,10 @@ class Begun(Accepted):
 
     operation: Operation
     has_streamed: bool = False
+
+    def __post_init__(self) -> None:
+        if self.operation.kind not in _KINDS:
+            raise Malformed(f"begun.operation.kind: expected one of {', '.join(_KINDS)}")
 
 
 @dataclass(frozen=True, kw_only=True)
