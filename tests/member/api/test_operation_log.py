@@ -6,15 +6,17 @@ import pytest
 
 from pgregent.common.client.client import Client
 from pgregent.common.messages.operations import RestartServer
+from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.status import FAILED, RUNNING, SUCCEEDED, ProcessIds
 from pgregent.core.errors import Refused
-from pgregent.core.events import Event, Restart, Tick
+from pgregent.core.events import Event, Restart, StartUpgrade, Tick
 from pgregent.core.operations.restart import begin_restart, end_restart
 from pgregent.core.reasons import ELECTION_STARTED
 from pgregent.member.api.node import Node
 from pgregent.member.api.status import own_status, run_id
 from tests.member.api.switchover_helpers import KEY, operations
 from tests.rigs.api.members import LOOPBACK, node, served, standby
+from tests.rigs.api.statuses import status_with
 
 OLD = ProcessIds(postmaster=1)
 
@@ -75,3 +77,19 @@ async def test_a_refused_request_is_not_listed(member: Node) -> None:
     with pytest.raises(Refused):
         await request_restart(member)
     assert [one.id for one in own_status(member).operations] == [restart]
+
+
+def test_an_upgrade_is_listed_before_the_register_has_it_and_only_once(member: Node) -> None:
+    before = own_status(member)
+    assert before.register is not None
+    seq = before.register.seq
+    upgrade = replace(Operation.of("upgrade", before), id=str(seq + 1), upgrade_id=seq + 1)
+    with member.operations.starting(upgrade) as started:
+        pass
+    assert outcome_of(member, started.id) == RUNNING
+    member.operations.note_step(member.state, StartUpgrade(seq=seq, bin_dir="/new", major=19))
+    assert outcome_of(member, started.id) == FAILED
+    stored_late = status_with(upgrade={"id": seq + 1, "pending": True})
+    assert [(one.id, one.outcome) for one in member.operations.update(stored_late)] == [
+        (started.id, RUNNING)
+    ]

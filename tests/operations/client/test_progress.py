@@ -69,3 +69,29 @@ def test_only_a_switchover_can_end_without_its_agent() -> None:
 
 def test_a_standby_cannot_tell_that_a_switchover_has_failed() -> None:
     assert outcome(tracker("switchover", "a"), n1=None, n2=status_with(name="n2")) == RUNNING
+
+
+def with_new_identity(**changes: Any) -> Status:
+    """The status of n1, which streams with another incarnation than before."""
+    own = {"name": "n1", "incarnation": "new", "state": "streaming"}
+    return status_with(primary="n2", members=[own], **changes)
+
+
+def test_a_rewind_does_not_pass_for_a_reinitialization() -> None:
+    rewound = with_new_identity(rewound_from=BEFORE.own.incarnation)
+    assert outcome(tracker("reinit", "a"), n1=rewound) == FAILED
+    cloned_and_rewound = with_new_identity(rewound_from="clone")
+    assert outcome(tracker("reinit", "a"), n1=cloned_and_rewound) == SUCCEEDED
+
+
+def test_a_new_identity_does_not_end_a_reinitialization_that_is_under_way() -> None:
+    """A member that finds that it has lost WAL changes its identity, and keeps its data."""
+    assert outcome(tracker("reinit", "a"), n1=with_new_identity(reinitializing=True)) == RUNNING
+
+
+def test_an_upgrade_that_is_not_stored_fails_only_when_the_primary_gives_up() -> None:
+    assert BEFORE.register is not None
+    upgrade = replace(Operation.of("upgrade", BEFORE), id="a", upgrade_id=BEFORE.register.seq + 1)
+    assert outcome(Tracker(upgrade), n1=status_with(upgrading=True)) == RUNNING
+    assert outcome(Tracker(upgrade), n1=None, n2=status_with(name="n2")) == RUNNING
+    assert outcome(Tracker(upgrade), n1=BEFORE) == FAILED

@@ -41,6 +41,8 @@ class Operation:
     """The data that a reinitialization replaces."""
     timeline: int = 0
     """The first timeline of a restored cluster."""
+    upgrade_id: int = 0
+    """The version of the register that begins a major upgrade."""
 
     @classmethod
     def of(cls, kind: str, before: Status) -> Operation:
@@ -51,6 +53,13 @@ class Operation:
             term=before.term,
             postmaster=before.processes.postmaster,
             incarnation=before.own.incarnation,
+        )
+
+    @classmethod
+    def of_upgrade(cls, primary: str, term: int, upgrade_id: int) -> Operation:
+        """Return a major upgrade. It has the same ID on all members."""
+        return cls(
+            kind=kinds.UPGRADE, member=primary, term=term, id=str(upgrade_id), upgrade_id=upgrade_id
         )
 
     @classmethod
@@ -105,7 +114,8 @@ def is_under_way(operation: Operation, status: Status) -> bool:
         kinds.SWITCHOVER: status.switchover,
         kinds.RESTART: status.restarting,
         kinds.REINIT: status.reinitializing,
-        kinds.UPGRADE: status.upgrade is not None and status.upgrade.pending,
+        # Release 0.7 shows it only in the heartbeat, where other work can hide it.
+        kinds.UPGRADE: status.upgrading or status.own.operation == kinds.UPGRADE,
         kinds.ROLLBACK: status.rollback.under_way,
         kinds.RESTORE: status.restore.under_way,
         REMOVAL: operation.other in status.removing,
@@ -166,13 +176,16 @@ def _restart(operation: Operation, status: Status, has_ended: bool) -> _Result:
 
 
 def _reinit(operation: Operation, status: Status, has_ended: bool) -> _Result:
+    # A rewind changes the incarnation too, and so does a loss of WAL during the base backup.
+    if status.rewound_from and status.rewound_from == operation.incarnation:
+        return _failed("rebuild failed: it was canceled, and the old data was rewound")
     is_replaced = status.own.incarnation != operation.incarnation
     has_failed = bool(status.clone_failure) if is_replaced else has_ended
     if has_failed:
         return _failed(f"rebuild failed: {status.clone_failure or status.own.why}")
-    if is_replaced and status.reads_archive:
+    if is_replaced and has_ended and status.reads_archive:
         return _succeeded("rebuilt and restoring WAL from the archive")
-    if is_replaced and status.own.state == "streaming":
+    if is_replaced and has_ended and status.own.state == "streaming":
         return _succeeded("rebuilt and streaming")
     return _running(status.own.why)
 
@@ -219,12 +232,13 @@ def _rollback(operation: Operation, status: Status, has_ended: bool) -> _Result:
 
 
 def _upgrade(operation: Operation, status: Status, has_ended: bool) -> _Result:
-    """Judge by any member's status. The ID is the version of the register that begins it."""
+    """Judge by any member's status. Only the primary's can show that it has not stored it."""
     upgrade = status.upgrade
-    if upgrade is None or str(upgrade.id) != operation.id:
-        if status.register and status.register.seq >= int(operation.id):
+    if upgrade is None or upgrade.id != operation.upgrade_id:
+        is_overtaken = status.register is not None and status.register.seq >= operation.upgrade_id
+        if has_ended or is_overtaken:
             return _failed("the primary could not begin it; see `pgregent why`")
-        return _running("")
+        return _running(f"waiting until {operation.member} has stored it in the DCS")
     if upgrade.phase == CANCELLED:
         return _failed(f"cancelled: {upgrade.why}")
     if upgrade.pending or upgrade.phase == ANALYZING:

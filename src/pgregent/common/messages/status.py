@@ -250,6 +250,8 @@ class Status(VerdictFields):
     clone_failure: str
     lasting_clone_failure: str
     """Why a clone that the agent repeats by itself keeps failing."""
+    rewound_from: str = ""
+    """The incarnation that this agent's last rewind has ended. Release 0.7 omits this field."""
     reads_archive: bool
     started_at: str
     state: str
@@ -264,6 +266,9 @@ class Status(VerdictFields):
     scheduled_switchover: ScheduledSwitchoverDocument | None
     schedules: int
     upgrade: UpgradeStatus | None
+    upgrading: bool = False
+    """Whether this primary works on an upgrade, which the register may not have yet. Release 0.7
+    omits this field."""
     rollback: AttemptStatus
     restore: AttemptStatus
     operations: Sequence[OperationStatus] = ()

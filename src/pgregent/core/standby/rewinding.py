@@ -46,6 +46,7 @@ def begin_rewind(state: State, register: Register, cause: Reason) -> Incarnation
         state.durable = before
         return None
     state.rejoining.rewind_ready = None
+    state.rejoining.rewound_from = before.incarnation.id
     return preparation.source
 
 

@@ -32,6 +32,8 @@ class Rejoining:
     """How often a rewind has failed without changing the data since this member last streamed."""
     rewind_error: str = ""
     """Why the last of those rewinds failed."""
+    rewound_from: str = ""
+    """The ID of the incarnation that this agent's last rewind has ended."""
     is_repairing: bool = False
     """Whether this agent has given up the member's data for a repair that is not complete."""
     repair_failures: int = 0

@@ -18,6 +18,7 @@ _EVENTS: Mapping[str, type[events.Event]] = {
     kinds.SWITCHOVER: events.Switchover,
     kinds.RESTART: events.Restart,
     kinds.REINIT: events.Reinitialize,
+    kinds.UPGRADE: events.StartUpgrade,
     kinds.ROLLBACK: events.RollBackUpgrade,
     kinds.RESTORE: events.CutOver,
     REMOVAL: events.Remove,
@@ -34,7 +35,7 @@ class _Entry:
 
 
 class OperationLog:
-    """Keeps the operations in memory. IDs are random, so a restarted agent repeats none."""
+    """Keeps the operations in memory. New IDs are random, so a restarted agent repeats none."""
 
     def __init__(self) -> None:
         self._entries: dict[str, _Entry] = {}
@@ -44,7 +45,7 @@ class OperationLog:
     def starting(self, operation: Operation) -> Generator[Started]:
         """List the operation, and yield the answer with its ID. The block has to post its event. If
         the block raises an error, the operation is not listed."""
-        started = Started(id=secrets.token_hex(8))
+        started = Started(id=operation.id or secrets.token_hex(8))
         self._entries[started.id] = _Entry(replace(operation, id=started.id))
         try:
             yield started
@@ -72,19 +73,20 @@ class OperationLog:
         """Judge the unfinished operations by this member's status, and return all operations, the
         oldest first. An outcome never changes."""
         listed: list[OperationStatus] = []
+        if status.upgrade is not None:  # Once the register records it, every member lists it.
+            upgrade = Operation.of_upgrade(status.name, status.term, status.upgrade.id)
+            self._entries.pop(upgrade.id, None)
+            listed.append(judge_operation(upgrade, status, has_begun=True))
         for entry in self._entries.values():
             found = entry.end or judge_operation(entry.operation, status, has_begun=entry.has_begun)
             entry.end = None if found.outcome == RUNNING else found
             listed.append(found)
-        if status.upgrade is not None:  # The register records it, so every member lists it.
-            upgrade = replace(Operation.of(kinds.UPGRADE, status), id=str(status.upgrade.id))
-            listed.insert(0, judge_operation(upgrade, status, has_begun=True))
         return listed
 
 
 def _under_way(state: State) -> tuple[object, ...]:
     """Return a value that changes whenever the core begins or ends an operation."""
     own = state.operations
-    parts = (own.switchover, own.restart, own.reinit, own.accepted_loss)
+    parts = (own.switchover, own.restart, own.reinit, own.accepted_loss, own.upgrade)
     parts += (own.upgrade_work.rollback, own.restore_work.request)
     return (*(part is None for part in parts), *own.removals)

@@ -139,6 +139,7 @@ def status(node: Node, processes: Processes) -> Status:
         repairs_in_place=state.settings.repairs_in_place,
         clone_failure=state.rejoining.clone_failure,
         lasting_clone_failure=lasting_clone_failure(state),
+        rewound_from=state.rejoining.rewound_from,
         reads_archive=state.reads_archive,
         started_at=run_id(state),
         state=node.pg_state,
@@ -151,6 +152,7 @@ def status(node: Node, processes: Processes) -> Status:
         scheduled_switchover=switchover.document if switchover is not None else None,
         schedules=node.schedules,
         upgrade=_upgrade(node),
+        upgrading=state.operations.upgrade is not None,
         rollback=AttemptStatus(
             under_way=state.operations.upgrade_work.rollback is not None,
             failure=state.operations.upgrade_work.rollback_failure,

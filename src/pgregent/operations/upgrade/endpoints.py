@@ -116,8 +116,10 @@ class SignedUpgrade:
             ends_sessions=request.terminate,
             kept=request.keep,
         )
-        self._post(event)
-        return Started(id=str(request.id))
+        upgrade = Operation.of_upgrade(state.me.name, state.register.term, request.id)
+        with self._node.operations.starting(upgrade) as started:
+            self._post(event)
+        return started
 
     async def _abort(self, request: AbortMajorUpgrade) -> Started:
         self._post(AbortUpgrade(request.id))

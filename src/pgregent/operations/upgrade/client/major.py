@@ -9,9 +9,14 @@ from pgregent.common.messages.progress import Operation, judge_operation
 from pgregent.common.messages.status import RUNNING, MemberStatus, Status, UpgradeStatus
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Bug, Refused, Unavailable
-from pgregent.core.types.operation_kinds import UPGRADE
 from pgregent.core.types.register import ANALYZING, CANCELLED, FINISHED, PREPARING, UPGRADED
-from pgregent.operations.client.follow import IdleClock, polls, require_commits
+from pgregent.operations.client.follow import (
+    IdleClock,
+    Tracker,
+    polls,
+    raise_if_failed,
+    require_commits,
+)
 from pgregent.operations.client.members import require_register
 from pgregent.operations.client.output import Steps, say
 from pgregent.operations.client.target import Target, poll_agents_or_fail
@@ -45,8 +50,8 @@ def run(
     request = StartMajorUpgrade(
         id=upgrade_id, bin_dir=bin_dir, major=major, terminate=terminate, keep=keep
     )
-    target.ask(str(status.primary), request)
-    status = _follow(target, upgrade_id)
+    upgrade = Operation.of_upgrade(str(status.primary), status.term, upgrade_id)
+    status = _follow(target, replace(upgrade, id=target.ask(upgrade.member, request).id))
     try:
         _report_end(target, status)
     finally:
@@ -56,7 +61,8 @@ def run(
 
 def show(target: Target) -> None:
     """Follow the running upgrade, or say how the last one ended."""
-    _report_end(target, _follow(target, _last_upgrade(target)[1].id))
+    status = poll_agents_or_fail(target).judged
+    _report_end(target, _follow(target, _operation_of(status)))
 
 
 def abort(target: Target) -> None:
@@ -64,7 +70,7 @@ def abort(target: Target) -> None:
     status, upgrade = _last_upgrade(target)
     if upgrade.pending:
         target.ask(str(status.primary), AbortMajorUpgrade(id=upgrade.id))
-        status = _follow(target, upgrade.id, until_decided=True)
+        status = _follow(target, _operation_of(status), until_decided=True)
         upgrade = _upgrade_of(status)
     if upgrade.is_rollback:
         raise Refused("nothing to abort: the last upgrade was rolled back")
@@ -123,6 +129,10 @@ def _upgrade_of(status: Status) -> UpgradeStatus:
     return upgrade
 
 
+def _operation_of(status: Status) -> Operation:
+    return Operation.of_upgrade(str(status.primary), status.term, _upgrade_of(status).id)
+
+
 def _polls(target: Target) -> Iterator[Statuses]:
     """Yield the statuses whenever an agent answers. Raises Unavailable if none does for long."""
     answered_at = time.monotonic()
@@ -139,24 +149,26 @@ def _polls(target: Target) -> Iterator[Statuses]:
     )
 
 
-def _follow(target: Target, upgrade_id: int, *, until_decided: bool = False) -> Status:
+def _follow(target: Target, operation: Operation, *, until_decided: bool = False) -> Status:
     """Print the steps until the upgrade has ended, or with `until_decided`, is committed. Return
-    the last status."""
+    the last status. Unlike `follow`, also wait until the cluster has recovered from a failure."""
     steps = Steps()
+    tracker = Tracker(operation)
     ended_at = float("inf")
     clock = IdleClock()
     for statuses in _polls(target):
         status = statuses.judged
         idle = clock.advance(statuses)
         upgrade = status.upgrade
-        operation = replace(Operation.of(UPGRADE, status), id=str(upgrade_id))
-        has_ended = judge_operation(operation, status, has_begun=True).outcome != RUNNING
-        if not upgrade or upgrade.id != upgrade_id:
-            if has_ended or steps.seconds > time_limit(_STORED_WITHIN_S):
-                raise Unavailable("upgrade", "the primary could not begin it; see `pgregent why`")
+        if not upgrade or upgrade.id != operation.upgrade_id:
+            if progress := tracker.advance(statuses):
+                raise_if_failed(operation, progress.operation)
+            if operation.member in statuses.unreachable and steps.seconds > _NO_ANSWER_S:
+                why = "stopped answering: start it, and `pgregent upgrade` shows if it has begun"
+                raise Unavailable(f"agent {operation.member}", why)
             continue
         phase = upgrade.phase
-        if has_ended:
+        if judge_operation(operation, status, has_begun=True).outcome != RUNNING:
             ended_at = min(ended_at, idle)
         ended = ended_at < float("inf") and status.serving and not _missing_standbys(status)
         if ended or idle - ended_at > _RECOVERY_S or (until_decided and phase == ANALYZING):

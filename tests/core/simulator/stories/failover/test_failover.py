@@ -224,6 +224,8 @@ def test_diverged_wal_is_repaired(use_pg_rewind: bool, way: str) -> None:
     story.run(0.02)  # WAL that was under way is dropped with its connection.
     story.heal()
     story.until("a new primary serves", lambda: story.serves("n2") or story.serves("n3"), 3.0)
+    diverged = story["n1"].store.incarnation.id
     story["n1"].start_agent()
     story.well()
     assert way in story.checker.ways
+    assert story["n1"].agent.state.rejoining.rewound_from == (diverged if use_pg_rewind else "")
