@@ -1,7 +1,7 @@
 """The base class of the signed requests that commands and agents send to an agent.
 
 A request is a frozen dataclass that names its path and the type of its answer. The command passes
-it to `Target.ask` or `Client.ask`, and the agent serves it with `api.signed.route`.
+it to `Target.ask` or `Client.ask`, and the agent serves it with `signed_route`.
 
 To add an option, add a field with a default. It is sent only if it has another value, and an agent
 that does not know it refuses the request. A new field of an answer needs a default too, because the

@@ -14,56 +14,58 @@ from pgregent.common.messages.json_format import write_request
 from pgregent.common.messages.request import Request
 from pgregent.common.ports.keyring import Key, accepted
 
-SWITCHOVER = "/pgregent/switchover"
-ACCEPT_LOSS = "/pgregent/accept-loss"
-ACCEPT_STORAGE = "/pgregent/accept-storage"
-TRUST_DISKS = "/pgregent/trust-disks"
-REMOVE = "/pgregent/remove"
-RECREATE_REGISTER = "/pgregent/restore-dcs"
-RESTORE = "/pgregent/restore"
-BACKUP = "/pgregent/backup"
-CLAIM_ARCHIVE = "/pgregent/claim-archive"
-SHOW_CONFIG = "/pgregent/show-config"
-EDIT_CONFIG = "/pgregent/edit-config"
-RELOAD = "/pgregent/reload"
-UNAPPLIED = "/pgregent/unapplied-settings"
-RESTART = "/pgregent/restart"
-REINITIALIZE = "/pgregent/reinitialize"
-SCHEDULE = "/pgregent/schedule"
-WAL = "/pgregent/wal"
-DRILL = "/pgregent/drill"
-PROMOTION = "/pgregent/promotion"
-REPLACEMENT = "/pgregent/replacement"
-SECOND_SITE = "/pgregent/second-site"
-INCIDENTS = "/pgregent/incidents"
-ISOLATION = "/pgregent/isolation"
-SWITCH_CLUSTER = "/pgregent/switch-cluster"
-RESET_DAMPING = "/pgregent/reset-damping"
-FACTS = "/pgregent/facts"
-REGULAR_FACTS = "/pgregent/regular-facts"
-UNLOGGED_TABLES = "/pgregent/unlogged-tables"
-KEEP_ROLE = "/pgregent/keep-role"
-RUNNING_WORK = "/pgregent/running-work"
-SETUP = "/pgregent/setup"
-ORIGINALS = "/pgregent/original-settings"
-READINESS = "/pgregent/upstream-readiness"
-PROBES = "/pgregent/probes"
-HAS_PASSWORD = "/pgregent/has-password"
-UPGRADE = "/pgregent/upgrade"
-UPGRADE_CHECK = "/pgregent/upgrade-check"
-UPGRADE_FILES = "/pgregent/upgrade-files"
-BIN_DIR = "/pgregent/bin-dir"
-WARMUP = "/pgregent/warmup"
-REPORT = "/pgregent/report"
-PROVE_KEY = "/pgregent/prove-key"
-SIGNED = frozenset(
-    {SWITCHOVER, ACCEPT_LOSS, REMOVE, RECREATE_REGISTER, SHOW_CONFIG, EDIT_CONFIG, RELOAD, RESTART}
-    | {REINITIALIZE, SCHEDULE, WAL, DRILL, FACTS, PROBES, UNLOGGED_TABLES, HAS_PASSWORD}
-    | {UPGRADE, UPGRADE_CHECK, UPGRADE_FILES, BIN_DIR, RESET_DAMPING, RESTORE, BACKUP, UNAPPLIED}
-    | {ACCEPT_STORAGE, TRUST_DISKS, REGULAR_FACTS, CLAIM_ARCHIVE, WARMUP, PROMOTION, REPORT}
-    | {PROVE_KEY, ISOLATION, REPLACEMENT, SECOND_SITE, SWITCH_CLUSTER}
-    | {INCIDENTS, SETUP, ORIGINALS, READINESS, KEEP_ROLE, RUNNING_WORK}
-)
+_paths: list[str] = []
+
+
+def _signed(path: str) -> str:
+    """Declare the path of a signed request."""
+    _paths.append(path)
+    return path
+
+
+SWITCHOVER = _signed("/pgregent/switchover")
+ACCEPT_LOSS = _signed("/pgregent/accept-loss")
+ACCEPT_STORAGE = _signed("/pgregent/accept-storage")
+TRUST_DISKS = _signed("/pgregent/trust-disks")
+REMOVE = _signed("/pgregent/remove")
+RECREATE_REGISTER = _signed("/pgregent/restore-dcs")
+RESTORE = _signed("/pgregent/restore")
+BACKUP = _signed("/pgregent/backup")
+CLAIM_ARCHIVE = _signed("/pgregent/claim-archive")
+SHOW_CONFIG = _signed("/pgregent/show-config")
+EDIT_CONFIG = _signed("/pgregent/edit-config")
+RELOAD = _signed("/pgregent/reload")
+UNAPPLIED = _signed("/pgregent/unapplied-settings")
+RESTART = _signed("/pgregent/restart")
+REINITIALIZE = _signed("/pgregent/reinitialize")
+SCHEDULE = _signed("/pgregent/schedule")
+WAL = _signed("/pgregent/wal")
+DRILL = _signed("/pgregent/drill")
+PROMOTION = _signed("/pgregent/promotion")
+REPLACEMENT = _signed("/pgregent/replacement")
+SECOND_SITE = _signed("/pgregent/second-site")
+INCIDENTS = _signed("/pgregent/incidents")
+ISOLATION = _signed("/pgregent/isolation")
+SWITCH_CLUSTER = _signed("/pgregent/switch-cluster")
+RESET_DAMPING = _signed("/pgregent/reset-damping")
+FACTS = _signed("/pgregent/facts")
+REGULAR_FACTS = _signed("/pgregent/regular-facts")
+UNLOGGED_TABLES = _signed("/pgregent/unlogged-tables")
+KEEP_ROLE = _signed("/pgregent/keep-role")
+RUNNING_WORK = _signed("/pgregent/running-work")
+SETUP = _signed("/pgregent/setup")
+ORIGINALS = _signed("/pgregent/original-settings")
+READINESS = _signed("/pgregent/upstream-readiness")
+PROBES = _signed("/pgregent/probes")
+HAS_PASSWORD = _signed("/pgregent/has-password")
+UPGRADE = _signed("/pgregent/upgrade")
+UPGRADE_CHECK = _signed("/pgregent/upgrade-check")
+UPGRADE_FILES = _signed("/pgregent/upgrade-files")
+BIN_DIR = _signed("/pgregent/bin-dir")
+WARMUP = _signed("/pgregent/warmup")
+REPORT = _signed("/pgregent/report")
+PROVE_KEY = _signed("/pgregent/prove-key")
+SIGNED = frozenset(_paths)
 """The paths of all signed requests."""
 
 HEADER = "Pgregent-MAC"

@@ -30,6 +30,7 @@ _EVENTS: Mapping[str, type[events.Event]] = {
 @dataclass(slots=True)
 class _Entry:
     operation: Operation
+    begins_with: type[events.Event]
     has_begun: bool = False
     end: OperationStatus | None = None
 
@@ -46,7 +47,9 @@ class OperationLog:
         """List the operation, and yield the answer with its ID. The block has to post its event. If
         the block raises an error, the operation is not listed."""
         started = Started(id=operation.id or secrets.token_hex(8))
-        self._entries[started.id] = _Entry(replace(operation, id=started.id))
+        self._entries[started.id] = _Entry(
+            replace(operation, id=started.id), _EVENTS[operation.kind]
+        )
         try:
             yield started
         except BaseException:
@@ -64,7 +67,7 @@ class OperationLog:
         before = self._under_way
         self._under_way = _under_way(state)
         for entry in unfinished:
-            if not entry.has_begun and isinstance(event, _EVENTS[entry.operation.kind]):
+            if not entry.has_begun and isinstance(event, entry.begins_with):
                 entry.has_begun = True
                 return True
         return self._under_way != before

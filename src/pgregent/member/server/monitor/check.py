@@ -21,7 +21,11 @@ RECHECK_AFTER = 0.5
 class Check:
     """`run` returns the text of each finding. It may raise Refused, Unavailable or OSError: the
     earlier findings then stay, and a failure that lasts is reported. The checks take turns, so
-    none should need more than a few seconds. Times are seconds."""
+    none should need more than a few seconds. Times are seconds.
+
+    The observer's connection has settings of its own (`catalog_locks.SESSION_SETTINGS`), which
+    hide the server's values from a query.
+    """
 
     name: str
     """The subject of a sentence, such as "checking the locales"."""
@@ -37,7 +41,8 @@ class Check:
     outlasts_server: bool = False
     """Whether its findings stay during a restart, which may happen during an election."""
     is_announced: bool = False
-    """Whether the heartbeats carry its findings; see core/types/problem_kinds.py."""
+    """Whether the heartbeats carry its findings, which then prevent a failback. Set it only if the
+    core or `pgregent why` needs them; see core/types/problem_kinds.py."""
 
 
 class _Scheduled:
