@@ -1,6 +1,9 @@
 """What another host needs for a copy of the server, and that each lack is found."""
 
+import asyncio
 import shutil
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,6 +18,7 @@ from pgregent.postgres.needs.settings import for_copy
 from pgregent.postgres.needs.this_host import lacks_for_copy
 from pgregent.postgres.programs.installation import postgres_version
 from pgregent.postgres.queries.databases import Session
+from pgregent.setup.conversion.catalog import read_catalog
 from pgregent.setup.conversion.plan import mix_warning
 from tests.rigs.postgresql import pinned_debian
 from tests.rigs.postgresql.pg import ADMIN, Servers
@@ -51,6 +55,41 @@ async def test_what_a_server_needs_is_read_from_all_its_parts(servers: Servers) 
     async with connect("") as conn:
         lacks = await find_lacks(needs.items, (await LiveServer.of(conn)).test)
     assert {one.name for one in lacks} == {"of_ann", "$libdir/plugins/of_all", "xx_XX"}
+
+
+async def test_a_copy_is_checked_in_one_session_at_a_time_whatever_the_names(
+    servers: Servers,
+) -> None:
+    pg = await servers.primary("a")
+    for statement in (
+        "CREATE DATABASE old TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'",
+        "CREATE DATABASE broken TEMPLATE template0 LOCALE 'C'",
+        "UPDATE pg_database SET datctype = 'xx_XX' WHERE datname = 'broken'",
+    ):
+        await pg.execute(statement)
+    sessions = asyncio.Lock()
+
+    @asynccontextmanager
+    async def connect(name: str) -> AsyncGenerator[sql.Connection]:
+        assert not sessions.locked()
+        async with sessions, sql.session(pg.server, ADMIN, timeout=5, dbname=name) as conn:
+            yield conn
+
+    async with connect("old") as conn:
+        await conn.execute(
+            r"""
+            CREATE COLLATION public.own (LOCALE = 'C');
+            DO $$ BEGIN
+                EXECUTE format('CREATE TABLE public.%I (a text COLLATE public.own, b text UNIQUE)',
+                               E'k\344se');
+            END $$;
+            UPDATE pg_collation SET collctype = 'yy_YY' WHERE collname = 'own'
+            """
+        )
+    catalog = await read_catalog(connect, [])
+    assert {"xx_XX", "yy_YY"} <= set(catalog.needs.names(Kind.LOCALE))
+    (warning,) = catalog.warnings()
+    assert list(catalog.needs.skipped) == ["broken"] and "broken" in warning
 
 
 def test_settings_add_to_the_needs_of_the_databases() -> None:

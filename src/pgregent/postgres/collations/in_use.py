@@ -20,10 +20,12 @@ NAMED = 20
 
 _RETRIES = 10
 _PROVIDERS = {"c": LIBC, "i": ICU, "b": BUILTIN}
-_IN_USE = t"""{DEPENDENTS:q}, named AS (
-    SELECT coll, relkind = 'i' AS is_index, format('%I.%I', nspname, relname) AS name
-    FROM dependents JOIN pg_class r ON r.oid = object JOIN pg_namespace n ON n.oid = relnamespace
-), counted AS (
+_DEPENDENT_NAMES = t"""
+SELECT coll, relkind = 'i' AS is_index, format('%I.%I', nspname, relname) AS name
+FROM dependents JOIN pg_class r ON r.oid = object JOIN pg_namespace n ON n.oid = relnamespace
+"""
+_IN_USE = t"""
+counted AS (
     SELECT coll, count(*) FILTER (WHERE is_index) AS indexes, count(*) AS objects,
            (array_agg(name ORDER BY name) FILTER (WHERE is_index))[:{NAMED}] AS index_names,
            (array_agg(name ORDER BY name) FILTER (WHERE NOT is_index))[:{NAMED}] AS table_names
@@ -38,6 +40,7 @@ WHERE c.oid IN (
     UNION SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass AND objid > 0)
 ORDER BY 1
 """
+"""The end of a statement whose beginning defines `named`."""
 _DATABASE: LiteralString = (
     "SELECT to_jsonb(d) FROM pg_database d WHERE datname = current_database()"
 )
@@ -111,12 +114,16 @@ async def changed_defaults(
     return [one for one in defaults if has_changed(one.recorded, one.actual)]
 
 
-async def collations_in_use(conn: sql.Connection, timeout: float = TIMEOUT_S) -> list[Collation]:
+async def collations_in_use(
+    conn: sql.Connection, timeout: float = TIMEOUT_S, *, with_objects: bool = True
+) -> list[Collation]:
     """Return the default of the session's database, and the collations of its columns, types,
-    indexes and other objects. Raises Refused, Unavailable."""
+    indexes and other objects. Only `with_objects` finds the indexes and tables that they order.
+    Raises Refused, Unavailable."""
+    query = t"{DEPENDENTS:q}, named AS ({_DEPENDENT_NAMES:q} WHERE {with_objects:l}), {_IN_USE:q}"
     default = await default_collation(conn)
     found: list[Collation] = []
-    for row in await sql.fetch(conn, _IN_USE, timeout=timeout):
+    for row in await sql.fetch(conn, query, timeout=timeout):
         entry = row["entry"]
         collation = default
         if entry["collprovider"] != "d":

@@ -36,17 +36,22 @@ FROM pg_tablespace GROUP BY 1 ORDER BY 1
 """
 
 
-async def read_needs(open_session: OpenSession, new: Version | None = None) -> Needs:
+async def read_needs(
+    open_session: OpenSession, new: Version | None = None, *, is_for_copy: bool = False
+) -> Needs:
     """Return what the server and all its databases need, except the space. With `new`, also find
-    what that version of PostgreSQL would read differently."""
+    what that version of PostgreSQL would read differently. `is_for_copy` leaves `collations` empty.
+    It holds one session at a time, because a busy server has few to spare."""
     items: list[Need] = []
     collations: list[Collation] = []
     affected: list[Affected] = []
     skipped: dict[str, Refused | Unavailable] = {}
 
     async def read(conn: sql.Connection, database: Database) -> None:
-        used = await in_use.collations_in_use(conn)
-        collations.extend(used)
+        # A copy needs only the locales. The search for the indexes is slow in a large schema, and
+        # fails in a SQL_ASCII database if one has a name that is not in UTF-8.
+        used = await in_use.collations_in_use(conn, with_objects=not is_for_copy)
+        collations.extend(() if is_for_copy else used)
         items.extend(await function_libraries(conn, database.name, TIMEOUT_S))
         items.extend(await _extensions(conn, database.name))
         items.extend(need for one in used for need in locales_of(one))
@@ -56,10 +61,11 @@ async def read_needs(open_session: OpenSession, new: Version | None = None) -> N
 
     async with open_session("") as conn:
         listed = await databases.open_databases(conn, TIMEOUT_S)
-        async for one, result in databases.visit(listed, lambda d: open_session(d.name), read):
-            if isinstance(result, Failure):
-                skipped[one.name] = result.error
-        # This comes last, so that it fails if the databases were skipped because the server stops.
+    async for one, result in databases.visit(listed, lambda d: open_session(d.name), read):
+        if isinstance(result, Failure):
+            skipped[one.name] = result.error
+    # This comes last, so that it fails if the databases were skipped because the server stops.
+    async with open_session("") as conn:
         shared = await read_shared(conn, TIMEOUT_S)
         locales = await database_locales(conn, TIMEOUT_S)
     return replace(

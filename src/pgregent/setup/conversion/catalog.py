@@ -2,7 +2,7 @@
 
 import os
 import pwd
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import LiteralString
 
@@ -49,6 +49,15 @@ class Catalog:
     usage: Usage = field(default_factory=Usage)
     roles: Mapping[str, Role] | None = None
 
+    def warnings(self) -> Iterator[str]:
+        """Name the databases whose needs are unknown, with the first one's error."""
+        if skipped := self.needs.skipped:
+            why = sql.server_message(next(iter(skipped.values())))
+            yield (
+                f"could not read the databases {', '.join(skipped)} ({why}): check that the "
+                "members' hosts have their libraries and locales"
+            )
+
 
 async def find_login[T: Instance](server: T, running: RunningServer) -> T:
     """Return `server` with a superuser's login that the plain server accepts: that of its system
@@ -85,11 +94,11 @@ async def read_catalog(connect: OpenSession, role_names: list[str]) -> Catalog:
         """
         roles = await sql.fetch(conn, query, timeout=_TIMEOUT_S)
         spaces = await read_spaces(conn)
-    needs = await read_needs(connect)
-    # A database that refuses the login is named in the plan. One that rejects a query is an error.
-    for error in needs.skipped.values():
+    needs = await read_needs(connect, is_for_copy=True)
+    # `warnings` names a database that refuses the login. One that rejects a query is an error.
+    for name, error in needs.skipped.items():
         if isinstance(error, Refused):
-            raise error
+            raise Refused(f'could not read database "{name}": {error}')
     return Catalog(
         needs=replace(needs, spaces=spaces),
         loaded_at=row["loaded_at"],

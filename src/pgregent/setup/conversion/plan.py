@@ -336,8 +336,7 @@ def _of_files(handover: Handover, server: ServerConfig, carried: Carried) -> Ite
 def _of_the_restart(server: ServerConfig, found: _Found, log_file: Path) -> Iterator[Finding]:
     for name in found.catalog.pending_restart:
         yield change(f"the restart applies a change of {name} that is waiting for one", name=name)
-    if names := ", ".join(found.catalog.needs.skipped):
-        yield change(f"no login to the databases {names}: check their libraries and locales")
+    yield from map(change, found.catalog.warnings())
     yield from (change(line) for line in found.subscriptions)
     if server.subscriptions.is_synchronous:
         yield change("each commit waits for a standby, once there is one")

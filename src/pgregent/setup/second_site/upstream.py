@@ -11,6 +11,7 @@ from pgregent.member.config.schema import AgentConfig
 from pgregent.member.health.findings import Finding
 from pgregent.member.server.conf import remote_files
 from pgregent.member.server.process import upgraded_bin_dir
+from pgregent.operations.client.output import warn
 from pgregent.postgres.conf.plain_files import Setup
 from pgregent.postgres.connections import sql
 from pgregent.postgres.needs.settings import for_copy
@@ -70,15 +71,19 @@ class Facts:
 
 
 def read_facts(site: Site) -> Facts:
-    """Log in as both of the agents' roles. Raises Refused, Unavailable."""
+    """Log in as both of the agents' roles, and read the upstream. Print a warning about the
+    databases that cannot be read. Raises Refused, Unavailable."""
 
     async def read() -> Facts:
         login = credentials(site.config.postgresql.authentication.replication).for_replication()
         await sql.close(await sql.connect(site.server, login, timeout=TIMEOUT_S))
+        catalog = await read_catalog(site.connect, [])
+        for text in catalog.warnings():
+            warn(f"warning: {text}")
         async with site.connect() as conn:
             return Facts(
                 setup=await remote_files.read_setup(conn),
-                catalog=await read_catalog(site.connect, []),
+                catalog=catalog,
                 slots=await sql.fetch(conn, _SLOTS, timeout=TIMEOUT_S),
                 has_limit=await sql.value(conn, _HAS_LIMIT, timeout=TIMEOUT_S),
                 is_standby=await sql.value(conn, "SELECT pg_is_in_recovery()", timeout=TIMEOUT_S),
