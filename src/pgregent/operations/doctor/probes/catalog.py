@@ -17,6 +17,8 @@ from pgregent.postgres.queries.read_only import read_only_files
 
 _READ_ONLY = "default_transaction_read_only"
 _PLUGINS = "output_plugin_libraries"
+READ_ONLY_MAX = 1000
+"""How many read-only defaults are reported. Each agent fetches them at every regular check."""
 _CHECKSUMS: LiteralString = """
 SELECT coalesce('database "' || datname || '"', 'shared catalogs') AS name, checksum_failures AS n
 FROM pg_stat_database WHERE checksum_failures > 0 ORDER BY 2 DESC LIMIT 100
@@ -75,7 +77,8 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
         ]
         read_only += (
             ReadOnly(database=one.database, role=one.role, source=IN_CATALOG)
-            for one in defaults
+            # Roles come last, so that the limit hides no read-only database, which is a warning.
+            for one in sorted(defaults, key=lambda one: one.role != "")
             if one.name == _READ_ONLY and is_on(one.value)
         )
         allowed = None
@@ -87,7 +90,7 @@ async def read_catalog(config: ServerConfig) -> tuple[Catalog, str]:
         catalog = Catalog(
             role_expires_in={row["name"]: max(row["left"], -1e10) for row in expiry},
             checksum_failures={row["name"]: row["n"] for row in await rows(_CHECKSUMS)},
-            read_only=tuple(read_only),
+            read_only=tuple(read_only[:READ_ONLY_MAX]),
             file_errors=tuple(row["error"] for row in errors),
             unloaded_files=tuple(row["file"] for row in await rows(_UNLOADED)),
             slot_plugins=await slot_plugins(conn, config),

@@ -12,15 +12,23 @@ from pgregent.postgres.needs.settings import SESSION_LIBRARIES
 from pgregent.postgres.queries.databases import IS_OPEN
 from pgregent.postgres.queries.defaults import Default
 
+# The copy's catalogs have no statistics, so a join with pg_db_role_setting takes minutes for 10,000
+# roles. PostgreSQL hashes these subqueries instead.
 _LOGINS = t"""
-SELECT DISTINCT ON (s.setrole, d.datname) r.rolname, d.datname
-FROM pg_db_role_setting s JOIN pg_roles r ON r.oid = s.setrole AND rolcanlogin
-JOIN pg_database d ON d.oid = s.setdatabase
-  OR s.setdatabase = 0 AND {IS_OPEN:q} AND d.datname <> 'template1'
-WHERE has_database_privilege(r.oid, d.oid, 'CONNECT') AND rolconnlimit <> 0
-  AND (d.datconnlimit <> 0 OR rolsuper)
+SELECT rolname, datname FROM pg_roles r, pg_database d
+WHERE ((r.oid, d.oid) IN (SELECT setrole, setdatabase FROM pg_db_role_setting)
+       OR r.oid IN (SELECT setrole FROM pg_db_role_setting WHERE setdatabase = 0)
+          AND {IS_OPEN:q} AND datname <> 'template1')
+  AND rolcanlogin AND has_database_privilege(r.oid, d.oid, 'CONNECT') AND rolconnlimit <> 0
+  AND (datconnlimit <> 0 OR rolsuper)
+ORDER BY r.oid, datname
 """
-"""Each role that has settings of its own, with the databases in which they apply."""
+
+
+async def role_logins(conn: sql.Connection) -> list[tuple[str, str]]:
+    """Return each role that has settings of its own, with each database in which they apply."""
+    rows = await sql.fetch(conn, _LOGINS, timeout=facts.TIMEOUT_S)
+    return [(row["rolname"], row["datname"]) for row in rows]
 
 
 async def failed_logins(programs: Programs) -> list[str]:
@@ -28,9 +36,9 @@ async def failed_logins(programs: Programs) -> list[str]:
     async with programs.session() as conn:
         owner = programs.cluster.install_user
         logins = [(owner, name) for name in await facts.database_names(conn)]
-        rows = await sql.fetch(conn, _LOGINS, timeout=facts.TIMEOUT_S)
+        logins += await role_logins(conn)
     found = dict[str, str]()
-    for role, database in (*logins, *((row["rolname"], row["datname"]) for row in rows)):
+    for role, database in logins:
         try:
             async with programs.session(database, role=role):
                 pass
