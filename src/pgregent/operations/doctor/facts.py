@@ -120,8 +120,6 @@ class Facts:
     unset. Members are compared by hashes because a command may contain a secret."""
     old_key: str = ""
     """Why the agent obeys another key than that of its file; empty if it does not."""
-    open_proxies: str = ""
-    """What the proxies on the member's host leave open, unless the operator has kept that."""
     config_is_invalid: bool = False
     config_warnings: int = 0
     short_lease_allowed: bool = True
@@ -144,7 +142,7 @@ class Facts:
     probes: Probes | None = None
     """The results of the agent's last regular probes; only in the answer to the regular checks."""
     findings: tuple[Problem, ...] = ()
-    """What the member's own checks have found. The answer to the regular checks leaves out what the
+    """What the member has found by itself. The answer to the regular checks leaves out what the
     heartbeats carry, because the verdict must drop that as soon as they do."""
     ignored: tuple[str, ...] = ()
     """The kinds in the member's pgregent.doctor.ignore."""

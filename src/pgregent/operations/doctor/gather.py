@@ -17,6 +17,7 @@ from pgregent.common.utilities.threads import start_thread
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.state import State
 from pgregent.core.timing import leader_replaced_after, replaced_after
+from pgregent.core.types.observation import Problem
 from pgregent.member.agent.certificates import SERVER_FILES, certificate_files, is_ca_setting
 from pgregent.member.api.access import Access
 from pgregent.member.config.load import Loaded
@@ -222,7 +223,8 @@ def _read_files(
     except Refused:
         facts = replace(facts, config_is_invalid=True)
     try:
-        facts = replace(facts, open_proxies=what_is_open(config.scope, config.name))
+        if text := what_is_open(config.scope, config.name):
+            facts = replace(facts, findings=(Problem(kind="proxies_open", text=text),))
     except Refused as error:
         unchecked.append(Unchecked(what="the proxies", why=str(error)))
     try:

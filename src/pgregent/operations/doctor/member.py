@@ -86,10 +86,11 @@ class ExaminedMember:
         facts, backups, unchecked = await asyncio.gather(
             self._gathering.get(), self.backups.refresh(), checks.renew(CHECKS_S)
         )
+        found = (*checks.findings(announced=True), *checks.findings(announced=False))
         facts = replace(
             facts,
             work=self.runner.statuses,
-            findings=(*checks.findings(announced=True), *checks.findings(announced=False)),
+            findings=(*facts.findings, *found),
             # Without an answer of the server, the facts already say that it was not checked.
             unchecked=(*facts.unchecked, *(unchecked if facts.server else ())),
         )
@@ -108,7 +109,7 @@ class ExaminedMember:
         facts = replace(
             facts,
             probes=self._shared_probes(),
-            findings=self.server.checks.findings(announced=False),
+            findings=(*facts.findings, *self.server.checks.findings(announced=False)),
             unchecked=tuple(unchecked),
         )
         facts = self._with_backups(facts, backups)

@@ -72,11 +72,6 @@ def test_pg_hba_may_trust_only_the_own_host(
     assert found(with_server(healthy(), "n3", hba=(line,))) == expected
 
 
-def test_open_proxies_are_critical() -> None:
-    cluster = with_facts(healthy(), "n2", open_proxies="they listen on all addresses")
-    assert found(cluster) == ["critical proxies_open n2"]
-
-
 def test_a_member_that_the_drill_may_kill() -> None:
     assert found(with_status(healthy(), "n2", drill=True)) == ["warning drill_enabled n2"]
 

@@ -44,7 +44,8 @@ OTHER_PASSWORD_AFTER = 2.0
 
 
 class Monitor(Protocol):
-    """Background work that the server's state calls for. One that only reports is a `Check`."""
+    """Background work that the server's state calls for. One that only reports is a `Check`, unless
+    it waits for other hosts, as `SubscriptionLag` does: the checks take turns."""
 
     def start_due_task(self, seen: Postgres, /) -> None: ...
 

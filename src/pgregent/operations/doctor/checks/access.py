@@ -15,8 +15,6 @@ def check_access(cluster: Cluster) -> Iterator[Finding]:
             yield from _check_agent(name, facts.access)
         if facts.old_key:
             yield finding("old_key", name, facts.old_key)
-        if facts.open_proxies:
-            yield finding("proxies_open", name, facts.open_proxies)
     yield from _check_proxies(cluster)
     for name, server in cluster.servers().items():
         for line in server.hba:

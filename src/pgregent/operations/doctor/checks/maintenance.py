@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from pgregent.core.fitness.wraparound import CRITICAL_ID, OLD_ID, describe_age
+from pgregent.core.minor_releases import version_text
 from pgregent.core.types.problem_kinds import WRAPAROUND
 from pgregent.core.types.register import FINISHED
 from pgregent.member.health.finding_kinds import CRITICAL, NOTE, WARNING
@@ -62,20 +63,16 @@ def check_versions(cluster: Cluster) -> Iterator[Finding]:
         answers.pop(cluster.register.kept_member, None)
     running = {name: v for name, status in answers.items() if (v := status.server_version)}
     if len(set(running.values())) > 1:
-        versions = _list({name: _version(number) for name, number in running.items()})
+        versions = _list({name: version_text(number) for name, number in running.items()})
         yield finding("postgres_version_skew", None, f"PostgreSQL's versions differ: {versions}")
     for name, facts in cluster.facts.items():
         installed = facts.installed_version
         if facts.server and installed and running.get(name, installed) != installed:
             text = (
-                f"PostgreSQL {_version(running[name])} is running, "
-                f"but {_version(installed)} is installed"
+                f"PostgreSQL {version_text(running[name])} is running, "
+                f"but {version_text(installed)} is installed"
             )
             yield finding("postgres_outdated", name, text)
-
-
-def _version(number: int) -> str:
-    return f"{number // 10000}.{number % 10000}"
 
 
 def _list(versions: Mapping[str, str]) -> str:

@@ -58,7 +58,7 @@ def check_members(cluster: Cluster) -> Iterator[Finding]:
             yield finding(
                 "agent_unreachable", name, "its agent does not answer, so its host was not checked"
             )
-        elif member is None or member.state == "not answering":
+        elif member is None or member.state == live.SILENT:
             text = f"its agent answers, but {cluster.status.name} gets no heartbeats from it"
             yield finding(
                 "agent_unreachable",

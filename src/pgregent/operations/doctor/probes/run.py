@@ -11,7 +11,6 @@ from pgregent.core.errors import Refused
 from pgregent.core.events import CheckPoolers, Event
 from pgregent.core.fitness.scripts import BEFORE_STOP, PRE_PROMOTE
 from pgregent.core.state import State
-from pgregent.core.types.observation import PgState
 from pgregent.core.types.unapplied import Unapplied
 from pgregent.member.agent.open_dcs import tls_context
 from pgregent.member.agent.settings import build_server_config, load_custom_conf
@@ -21,6 +20,7 @@ from pgregent.member.config.dynamic import Dcs
 from pgregent.member.config.load import Loaded
 from pgregent.member.config.schema import AgentConfig
 from pgregent.member.server.datadir import preflight
+from pgregent.member.server.monitor.check import RUNNING
 from pgregent.member.server.process import upgraded_bin_dir
 from pgregent.member.server.server_config import ServerConfig
 from pgregent.operations.doctor.gather import attempt, in_own_thread
@@ -42,7 +42,6 @@ POOLERS_S = 5.0
 SEARCH_S = 2.5
 REGULAR_SEARCH_S = 0.25
 """Seconds of each search of the data files, on request and in the regular probes."""
-_RUNNING = (PgState.PRIMARY, PgState.STANDBY)
 _THREAD = "probes"
 
 
@@ -241,7 +240,7 @@ def _logins(server: ServerConfig, from_file: ServerConfig | None, state: State) 
 def _possible_upstreams(state: State) -> Iterator[tuple[str, Server]]:
     leader = state.register.primary.name if state.register is not None else ""
     for name in sorted(state.peers):
-        if (record := state.recent_record_or_dcs(name)) and record.state in _RUNNING:
+        if (record := state.recent_record_or_dcs(name)) and record.state in RUNNING:
             is_chosen = name in (leader, state.settings.replicate_from)
             if is_chosen or record.eligible or record.clone_source:
                 yield name, Server(record.host, record.port)
