@@ -14,6 +14,7 @@ import pytest
 from pgregent.common.adapters import faults
 from pgregent.common.adapters.processes import descendants, is_alive
 from pgregent.common.messages.signing import DRILL, HEADER, sign
+from pgregent.common.messages.status import ProcessIds
 from pgregent.member.api.signed import drill
 from pgregent.member.api.status import run_id
 from tests.rigs.api.members import LOOPBACK, node, primary, served
@@ -40,7 +41,7 @@ def postmaster() -> Iterator[int]:
 async def agent(postmaster: int, *, allowed: bool) -> AsyncIterator[Ask]:
     """The agent of that postmaster; yields a function that requests a fault."""
     member = node(primary(), drill=allowed)
-    processes = {"agent": None, "guard": None, "postmaster": postmaster}
+    processes = ProcessIds(postmaster=postmaster)
     async with served(member, drill.routes(member, KEY, lambda: processes)) as port:
 
         async def ask(fault: str, started: str, **more: float) -> tuple[int, str]:

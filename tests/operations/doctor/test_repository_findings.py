@@ -1,12 +1,12 @@
 """What the primary knows of each repository becomes findings. These tests need no server."""
 
 from dataclasses import replace
-from typing import Any, cast
 
 from pgregent.core.types.backup_status import BackupStatus, RepositoryStatus, RepositoryView
 from pgregent.member.health.findings import DAY
 from pgregent.operations.doctor.checks.backups import check_backups
 from pgregent.operations.doctor.facts import Cluster, Facts
+from tests.rigs.api.statuses import status_with
 
 NOW = 100 * DAY
 
@@ -26,7 +26,7 @@ def status(*ages: float, configured: tuple[int, ...] = (1, 2)) -> BackupStatus:
 
 def kinds(primary: BackupStatus, standby: BackupStatus) -> list[tuple[str, str | None]]:
     facts = {"n1": Facts(backups=primary), "n2": Facts(backups=standby)}
-    cluster = Cluster(cast(Any, {"primary": "n1"}), None, {}, {}, facts)
+    cluster = Cluster(status_with(primary="n1"), None, {}, {}, facts)
     return [(one.kind, one.member) for one in check_backups(cluster)]
 
 

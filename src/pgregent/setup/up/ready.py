@@ -32,7 +32,7 @@ def failover_obstacle(statuses: Statuses) -> str | None:
         return own.why
     if not own.candidates:
         return own.succession
-    others = [s for s in statuses.by_node.values() if s is not None and s is not own]
+    others = [s for name, s in statuses.by_node.items() if s and name != statuses.primary]
     if any(s.term == own.term and s.candidates for s in others):
         return None
     return "no standby has confirmed that it could take over"
