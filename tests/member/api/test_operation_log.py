@@ -5,17 +5,30 @@ from dataclasses import replace
 import pytest
 
 from pgregent.common.client.client import Client
-from pgregent.common.messages.operations import RestartServer
+from pgregent.common.messages.operations import RestartServer, StartSwitchover
 from pgregent.common.messages.progress import Operation
 from pgregent.common.messages.status import FAILED, RUNNING, SUCCEEDED, ProcessIds
 from pgregent.core.errors import Refused
-from pgregent.core.events import Event, Restart, StartUpgrade, Tick
+from pgregent.core.events import Event, Restart, StartUpgrade, Switchover, Tick
 from pgregent.core.operations.restart import begin_restart, end_restart
 from pgregent.core.reasons import ELECTION_STARTED
+from pgregent.core.state.operations import SwitchingOver
 from pgregent.member.api.node import Node
 from pgregent.member.api.status import own_status, run_id
 from tests.member.api.switchover_helpers import KEY, operations
-from tests.rigs.api.members import LOOPBACK, node, served, standby
+from tests.rigs.api.members import (
+    LOOPBACK,
+    N1,
+    N2,
+    PRIMARY,
+    STANDBY,
+    node,
+    primary,
+    record,
+    served,
+    standby,
+    with_register,
+)
 from tests.rigs.api.statuses import status_with
 
 OLD = ProcessIds(postmaster=1)
@@ -70,6 +83,31 @@ async def test_a_later_restart_does_not_turn_a_failure_into_a_success(member: No
         (first, "restart", FAILED, ELECTION_STARTED.code),
         (second, "restart", SUCCEEDED, ""),
     ]
+
+
+def test_a_switchover_stays_a_success_if_nobody_asks_before_the_switch_back() -> None:
+    state = primary()
+    member = node(state)
+
+    def step(event: Event) -> None:
+        """Do what the agent does after each step of the core."""
+        if member.operations.note_step(state, event):
+            own_status(member)
+
+    request = StartSwitchover(term=3, candidate="n2")
+    with member.operations.starting(Operation.of_switchover("n1", request)) as started:
+        state.operations.switchover = SwitchingOver(since=0.0, request=Switchover(term=3))
+        step(Switchover(term=3))
+    state.operations.switchover = None
+    with_register(state, seq=8, term=4, primary=N2).postgres = STANDBY
+    step(Tick())
+    state.peers["n2"].record = record(N2, PRIMARY, serving=True)
+    step(Tick())
+    state.peers["n2"].record = record(N2, STANDBY)
+    with_register(state, seq=9, term=5, primary=N1).postgres = PRIMARY
+    step(Tick())
+    assert own_status(member).serving
+    assert outcome_of(member, started.id) == SUCCEEDED
 
 
 async def test_a_refused_request_is_not_listed(member: Node) -> None:

@@ -9,6 +9,7 @@ from pgregent.common.messages.progress import ACCEPTED_LOSS, REMOVAL, Operation,
 from pgregent.common.messages.request import Started
 from pgregent.common.messages.status import RUNNING, OperationStatus, Status
 from pgregent.core import events
+from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.state import State
 from pgregent.core.types import operation_kinds as kinds
 
@@ -40,7 +41,7 @@ class OperationLog:
 
     def __init__(self) -> None:
         self._entries: dict[str, _Entry] = {}
-        self._under_way: tuple[object, ...] = ()
+        self._milestones: tuple[object, ...] = ()
 
     @contextmanager
     def starting(self, operation: Operation) -> Generator[Started]:
@@ -64,13 +65,13 @@ class OperationLog:
         unfinished = [entry for entry in self._entries.values() if entry.end is None]
         if not unfinished:
             return False
-        before = self._under_way
-        self._under_way = _under_way(state)
+        before = self._milestones
+        self._milestones = _milestones(state)
         for entry in unfinished:
             if not entry.has_begun and isinstance(event, entry.begins_with):
                 entry.has_begun = True
                 return True
-        return self._under_way != before
+        return self._milestones != before
 
     def update(self, status: Status) -> list[OperationStatus]:
         """Judge the unfinished operations by this member's status, and return all operations, the
@@ -87,9 +88,15 @@ class OperationLog:
         return listed
 
 
-def _under_way(state: State) -> tuple[object, ...]:
-    """Return a value that changes whenever the core begins or ends an operation."""
+def _milestones(state: State) -> tuple[object, ...]:
+    """Return a value that changes whenever the core begins or ends an operation, or the effect of
+    one may have appeared."""
     own = state.operations
     parts = (own.switchover, own.restart, own.reinit, own.accepted_loss, own.upgrade)
     parts += (own.upgrade_work.rollback, own.restore_work.request)
-    return (*(part is None for part in parts), *own.removals)
+    under_way = (*(part is None for part in parts), *own.removals)
+    # The effect comes after the core's part has ended, and it need not last: a switchover has
+    # succeeded when another member serves, even if that one hands the role back.
+    serve = [name for name, peer in state.peers.items() if peer.record and peer.record.serving]
+    server = (state.postgres.state, state.postgres.streaming, serving(state))
+    return under_way, state.register and state.register.seq, serve, server
