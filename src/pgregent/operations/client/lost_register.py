@@ -44,10 +44,11 @@ def recreate_register(target: Target, name: str, seq: int, steps: Steps) -> None
         if status is None:
             why = "its agent does not answer; start it"
             continue
-        if not status.dcs.lost:
+        # An agent that has just started reports no loss until it has read the DCS.
+        if status.dcs.ok and not status.dcs.lost:
             steps.show("the DCS keys are restored")
             return
-        if require_register(status).seq != seq:
+        if status.dcs.lost and require_register(status).seq != seq:
             why = "its copy of the register has changed; check what could be lost"
             break
         why = f"{status.dcs.why or 'the DCS does not store them'}; check the DCS"

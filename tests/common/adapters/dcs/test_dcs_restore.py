@@ -13,7 +13,7 @@ from pgregent.core.codec import plain
 from pgregent.core.errors import Unavailable
 from pgregent.core.types.register import Incarnation, Register, SyncSet
 from pgregent.operations.client import lost_register
-from pgregent.operations.client.lost_register import PrimarySearch
+from pgregent.operations.client.lost_register import PrimarySearch, recreate_register
 from pgregent.operations.client.output import Steps
 from pgregent.operations.client.target import Target
 from tests.rigs.api.statuses import status_with
@@ -98,6 +98,15 @@ def agents(monkeypatch: pytest.MonkeyPatch) -> Agents:
     monkeypatch.setattr(lost_register, "poll_agents", found.poll)
     monkeypatch.setattr(Target, "ask", staticmethod(found.call))
     return found
+
+
+def test_an_agent_that_has_not_read_the_dcs_has_restored_nothing(agents: Agents):
+    target = Target(scope="demo", origin="test", agents={}, key=bytes)
+    agents.statuses = {"n2": status(N2, ANY_1) | {"dcs": {"ok": False, "lost": ""}}}
+    with pytest.raises(Unavailable):
+        recreate_register(target, "n2", 7, Steps())
+    agents.statuses["n2"]["dcs"]["ok"] = True
+    recreate_register(target, "n2", 7, Steps())
 
 
 @pytest.mark.parametrize(("sync_set", "why"), [(ALONE, ""), (ASYNCHRONOUS, LAG)])
