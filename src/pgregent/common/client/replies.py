@@ -57,6 +57,16 @@ class Reply:
         return self.headers.get(name.lower(), "")
 
     @property
+    def is_pending(self) -> bool:
+        """Whether the agent's work goes on after this response."""
+        return self.status == 202
+
+    @property
+    def is_denied(self) -> bool:
+        """Whether the agent rejects the sender's key, login or address."""
+        return self.status in (401, 403)
+
+    @property
     def text(self) -> str:
         return self.body.decode(errors="replace")
 
@@ -105,9 +115,14 @@ class Reply:
             why = f"invalid answer to {request.path}: {error}"
             raise Unavailable(f"agent {self.name}", why) from None
 
-    def has_signed_data(self, context: str) -> bool:
-        """True for a success whose signature covers `context` and the body."""
-        return self.status == 200 and is_signed(self.key, context, self.body, self.header(HEADER))
+    def signed_data(self, context: str, what: str) -> bytes:
+        """Return the body of a success whose signature covers it and `context`. Raises Unavailable,
+        which names `what` was asked for."""
+        if self.status == 200 and is_signed(self.key, context, self.body, self.header(HEADER)):
+            return self.body
+        # The body of a success may have users' data.
+        why = "the response has a wrong signature" if self.status == 200 else self
+        raise Unavailable("peer", f"could not fetch {what}: {why}")
 
     def __str__(self) -> str:
         return f"{self.status}: {self.body[:500].decode(errors='replace')}"

@@ -1,7 +1,6 @@
 """A standby's request for the new catalogs, during a major upgrade."""
 
 from pgregent.common.client.client import PEER, Client
-from pgregent.core.errors import Unavailable
 from pgregent.operations.upgrade.messages import FetchCatalogs
 
 
@@ -9,9 +8,6 @@ async def fetch_bundle(client: Client, api_url: str, upgrade_id: int, offset: in
     """See upgrade.steps.upgrader.FetchBundle. Raises Unavailable."""
     request = FetchCatalogs(id=upgrade_id, offset=offset)
     reply = await client.post(PEER, api_url, request)
-    if reply.status == 202:
+    if reply.is_pending:
         return None
-    if reply.has_signed_data(request.signed_context):
-        return reply.body
-    why = "the response has a wrong signature" if reply.status == 200 else reply
-    raise Unavailable("peer", f"could not fetch the new catalogs from the primary: {why}")
+    return reply.signed_data(request.signed_context, "the new catalogs from the primary")

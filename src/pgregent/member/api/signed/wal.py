@@ -10,7 +10,6 @@ from pgregent.common.client.client import PEER, Client
 from pgregent.common.messages.request import Request
 from pgregent.common.messages.signing import WAL
 from pgregent.common.ports.keyring import Key
-from pgregent.core.errors import Unavailable
 from pgregent.member.api.signed.route import Data, Served, signed_route
 
 TIMELINE = "Pgregent-Timeline"
@@ -49,9 +48,9 @@ async def fetch_wal(
     request = FetchWal(number=number, start=start, end=end)
     reply = await client.post(PEER, api_url, request)
     timeline = reply.header(TIMELINE)
-    if reply.has_signed_data(_signed_context(request, timeline)):
-        return int(timeline), reply.body
-    raise Unavailable("peer", f"could not fetch WAL from {URL(api_url).with_path(WAL)}: {reply}")
+    what = f"WAL from {URL(api_url).with_path(WAL)}"
+    data = reply.signed_data(_signed_context(request, timeline), what)
+    return int(timeline), data
 
 
 def _signed_context(request: FetchWal, timeline: str) -> str:

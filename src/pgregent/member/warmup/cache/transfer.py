@@ -34,7 +34,7 @@ def fetch_map(path: Path, send: Callable[[FetchBlockMap], Reply], pace: Pace) ->
     """Update the map at `path`, and return its version: 0 if there is none yet, and None if the
     primary does not accept the request. Blocks. Raises Unavailable, OSError, Interrupted."""
     request = FetchBlockMap(known=path.stat().st_mtime_ns if path.exists() else 0, offset=0)
-    if (reply := send(request)).status in (401, 403):
+    if (reply := send(request)).is_denied:
         return None
     if (version := _version_of(reply, request)) == request.known:
         return version
@@ -49,10 +49,10 @@ def fetch_map(path: Path, send: Callable[[FetchBlockMap], Reply], pace: Pace) ->
 
 
 def _version_of(reply: Reply, request: FetchBlockMap) -> int:
-    if reply.has_signed_data(_signed_context(request, version := reply.header(_VERSION))):
-        return int(version)
-    why = "a wrong signature" if reply.status == 200 else reply
-    raise Unavailable("peer", f"the primary answered with {why}")
+    """Return the version of the map that a part is from. Raises Unavailable unless it is signed."""
+    version = reply.header(_VERSION)
+    reply.signed_data(_signed_context(request, version), "the primary's map of cached blocks")
+    return int(version)
 
 
 def _signed_context(request: FetchBlockMap, version: str) -> str:
