@@ -132,7 +132,7 @@ class Features:
         post = parts.agent.post
         cache = CacheEndpoints(node.state, self._warmer, parts.client)
         switchovers = SwitchoverService(
-            node.state,
+            node,
             post,
             partial(forward_switchover, parts.client),
             self._failover,

@@ -40,7 +40,7 @@ def operations(
     subject: Node, post: Callable[[Event], None], later: FakeSchedule | None = None
 ) -> SignedOperations:
     """Return the signed routes of `subject`, with the real services behind them."""
-    switchovers = SwitchoverService(subject.state, post, never_forward, later or FakeSchedule())
+    switchovers = SwitchoverService(subject, post, never_forward, later or FakeSchedule())
     return SignedOperations(
         subject, KEY, post, RestartService(node=subject, post=post), switchovers
     )

@@ -9,11 +9,12 @@ from typing import Any
 import aiohttp
 import pytest
 
+from pgregent.common.messages.status import ProcessIds
 from pgregent.core.effects import Clone
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.state import State
 from pgregent.core.state.operations import Reinitializing, Restarting
-from pgregent.core.types.observation import Postgres
+from pgregent.core.types.observation import PgState, Postgres
 from pgregent.member.api import patroni_documents, restart
 from pgregent.member.api.restart import RestartService
 from tests.rigs.api.members import LOOPBACK, N1, node, primary, served, standby
@@ -21,6 +22,7 @@ from tests.rigs.waiting import LIMIT_S
 
 Reaction = Callable[[State], None]
 LATER = "2130-01-01T00:00+01:00"
+STARTED_AGAIN = 7.0
 
 
 class Agent:
@@ -28,14 +30,22 @@ class Agent:
 
     def __init__(self, state: State, react: Reaction) -> None:
         self.state, self.react = state, react
+        self.node = node(state, processes=self._processes)
         self.events: list[Event] = []
         self.port = 0
         self.code = ""
         """The code of the last response."""
 
+    def _processes(self) -> ProcessIds:
+        return ProcessIds(postmaster=2 if self.state.process.started_at == STARTED_AGAIN else 1)
+
     def post(self, event: Event) -> None:
         self.events.append(event)
-        asyncio.get_running_loop().call_soon(self.react, self.state)
+        asyncio.get_running_loop().call_soon(self._step, event)
+
+    def _step(self, event: Event) -> None:
+        self.react(self.state)
+        self.node.operations.note_step(self.state, event)
 
     async def ask(self, path: str, body: Any = None, verb: str = "POST") -> tuple[int, str]:
         limit = aiohttp.ClientTimeout(total=LIMIT_S)
@@ -53,7 +63,7 @@ async def agent(
     state: State, react: Reaction = lambda _: None, **of_node: Any
 ) -> AsyncIterator[Agent]:
     made = Agent(state, react)
-    ours = node(state)
+    ours = made.node
     for key, value in of_node.items():
         setattr(ours, key, value)
     async with served(ours, RestartService(node=ours, post=made.post).routes()) as port:
@@ -71,7 +81,8 @@ def in_steps(*steps: Reaction, every: float = 0.1) -> Reaction:
     """A core that does these one after another."""
 
     def react(state: State) -> None:
-        for number, step in enumerate(steps):
+        steps[0](state)
+        for number, step in enumerate(steps[1:], 1):
             asyncio.get_running_loop().call_later(number * every, step, state)
 
     return react
@@ -82,7 +93,9 @@ def begins(state: State) -> None:
 
 
 def starts(state: State) -> None:
-    state.operations.restart, state.process.started_at, state.server.opened = None, 7.0, False
+    state.operations.restart = None
+    state.process.started_at = STARTED_AGAIN
+    state.server.opened = False
 
 
 def opens(state: State) -> None:
@@ -107,6 +120,16 @@ async def test_a_restart_is_over_when_a_primary_serves_again() -> None:
         assert await asked.ask("/restart") == (200, "restarted successfully")
         assert asked.events == [Restart()]
         assert opened
+
+
+async def test_a_standby_has_not_restarted_until_it_accepts_connections() -> None:
+    def recovers(state: State) -> None:
+        starts(state)
+        state.postgres = Postgres(PgState.STARTING)
+
+    async with agent(standby(), in_steps(begins, recovers)) as asked:
+        code, _ = await asked.ask("/restart", {"timeout": 1})
+        assert (code, asked.code) == (503, "timed_out")
 
 
 async def test_an_aborted_restart_reports_the_reason() -> None:
@@ -252,7 +275,7 @@ async def test_an_aborted_reinitialize_reports_the_reason() -> None:
         state.operations.reinit, state.why = None, "an election has begun"
 
     async with agent(healthy_standby(), in_steps(waits, no_more)) as asked:
-        assert await asked.ask("/reinitialize") == (503, f"reinitialize failed: {asked.state.why}")
+        assert await asked.ask("/reinitialize") == (503, f"rebuild failed: {asked.state.why}")
         assert asked.code == "operation_failed"
 
 

@@ -113,9 +113,10 @@ async def agent(
     state: State, react: Reaction = stalls, ask: switchover.ForwardToPrimary = never_forward
 ) -> AsyncIterator[Agent]:
     made = Agent(state, react)
-    routes = SwitchoverService(state, made.post, ask, made.later).routes()
+    subject = node(state)
+    routes = SwitchoverService(subject, made.post, ask, made.later).routes()
     routes += configuration.reload_routes(made.reload)
-    async with served(node(state), routes) as made.port:
+    async with served(subject, routes) as made.port:
         yield made
 
 
@@ -258,7 +259,16 @@ async def test_an_aborted_switchover_reports_the_reason() -> None:
     async with agent(ready_for_switchover(), aborts) as asked:
         code, text = await asked.ask("/switchover", {"leader": "n1"})
         assert (code, asked.code) == (503, "operation_failed")
-        assert text == f"Switchover failed: {FAILURE}"
+        assert text.startswith("Switchover failed: ") and text.endswith(FAILURE)
+
+
+async def test_a_primary_that_is_elected_again_has_not_switched_over() -> None:
+    def is_elected_again(state: State, event: Event) -> None:
+        with_register(state, term=4)
+
+    async with agent(ready_for_switchover(), is_elected_again) as asked:
+        code, _ = await asked.ask("/switchover", {"leader": "n1"})
+        assert (code, asked.code) == (503, "operation_failed")
 
 
 async def test_a_stalled_switchover_times_out(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,15 +4,17 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 
 _POLL_S = 0.05
+STATUS_POLL_S = 0.1
+"""The interval for a request that makes a status each time, which takes about 5 ms."""
 
 
-async def polls(seconds: float) -> AsyncIterator[None]:
+async def polls(seconds: float, every: float = _POLL_S) -> AsyncIterator[None]:
     """Yield at short intervals for `seconds`. The first time is delayed too, so that the core has
     handled an event that was just posted."""
     loop = asyncio.get_running_loop()
     until = loop.time() + seconds
     while loop.time() < until:
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(every)
         yield
 
 

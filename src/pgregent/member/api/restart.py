@@ -12,17 +12,21 @@ from typing import Any
 
 from aiohttp import web
 
+from pgregent.common.messages.progress import Operation
+from pgregent.common.messages.request import Started
 from pgregent.common.messages.situation import Situation
+from pgregent.common.messages.status import FAILED, SUCCEEDED
 from pgregent.common.periodic.runner import Runner
 from pgregent.common.periodic.work import WorkPlan
-from pgregent.core.effects import Announce, Clone
+from pgregent.core.effects import Announce
 from pgregent.core.errors import Refused
 from pgregent.core.events import Event, Reinitialize, Restart
 from pgregent.core.operations.reinitialize import reinitialize_refusal
 from pgregent.core.operations.restart import restart_refusal
+from pgregent.core.types.operation_kinds import REINIT, RESTART
 from pgregent.member.api.body import invalid_value, is_set, read_object
 from pgregent.member.api.node import Node
-from pgregent.member.api.polling import wait_until
+from pgregent.member.api.polling import STATUS_POLL_S, polls, wait_until
 from pgregent.member.api.responses import Rejected, text_errors, text_response
 from pgregent.member.api.schedule import (
     MAX_OVERDUE_S,
@@ -65,17 +69,22 @@ class RestartService:
         if self.check_return is not None and state.running and not restart_refusal(state):
             await self.check_return(accepted)
 
-    def restart(self, *, ends_sessions: bool = False) -> None:
+    def restart(self, *, ends_sessions: bool = False) -> Started:
         """Start a restart of PostgreSQL. Raises Refused."""
         if refusal := restart_refusal(self.node.state):
             raise Refused(refusal)
-        self.post(Restart(ends_sessions=ends_sessions))
+        return self._start(RESTART, Restart(ends_sessions=ends_sessions))
 
-    def reinitialize(self, *, from_leader: bool, in_place: bool) -> None:
+    def reinitialize(self, *, from_leader: bool, in_place: bool) -> Started:
         """Start a reinitialization. Raises Refused."""
         if refusal := reinitialize_refusal(self.node.state, in_place=in_place):
             raise Refused(refusal)
-        self.post(Reinitialize(from_leader=from_leader, in_place=in_place))
+        return self._start(REINIT, Reinitialize(from_leader=from_leader, in_place=in_place))
+
+    def _start(self, kind: str, event: Event) -> Started:
+        with self.node.operations.starting(Operation.of(kind, own_status(self.node))) as started:
+            self.post(event)
+        return started
 
     def schedule(self, body: Mapping[str, Any], *, replace: bool = False) -> None:
         """Schedule the restart in a request's body; with `replace`, instead of an existing one.
@@ -169,38 +178,34 @@ class RestartService:
         wanted = _parse_conditions(body)
         if not wanted.are_met(self.node):
             return text_response(503, "restart conditions are not satisfied", "conditions_not_met")
-        started_at = state.process.started_at
         timeout = wanted.timeout or state.settings.primary_start_timeout
         try:
             await self._require_return_and(wanted)
-            self.restart()
+            started = self.restart()
         except Refused as refused:
             return text_response(503, f"restart failed: {refused}", refused.code)
-        if not await wait_until(lambda: state.operations.restart is None, timeout):
-            return text_response(503, f"postgres is still starting: {state.why}", "timed_out")
-        if state.process.started_at == started_at:
-            return text_response(
-                503,
-                f"restart failed: {state.operations.last.restart_failure or state.why}",
-                "operation_failed",
-            )
-        if not await wait_until(lambda: state.server.opened or not state.is_primary, timeout):
-            return text_response(503, f"postgres is still starting: {state.why}", "timed_out")
-        return text_response(200, "restarted successfully")
+        async for _ in polls(timeout, STATUS_POLL_S):
+            found = own_status(self.node).operation(started.id)
+            if found and found.outcome == SUCCEEDED:
+                return text_response(200, "restarted successfully")
+            if found and found.outcome == FAILED:
+                return text_response(503, found.step, "operation_failed")
+        return text_response(503, f"postgres is still starting: {state.why}", "timed_out")
 
     async def _reinitialize(self, request: web.Request) -> web.Response:
         body = await read_object(request, optional=True)
         state = self.node.state
-        self.reinitialize(
+        started = self.reinitialize(
             from_leader=is_set(body, "from_leader"), in_place=is_set(body, "in_place")
         )
         await wait_until(
             lambda: not state.operations.reinit or state.rejoining.clone_in_progress is not None,
             _BEGIN_S,
         )
-        if state.operations.reinit or isinstance(state.running_effect, Clone):
-            return text_response(200, "reinitialize started")
-        return text_response(503, f"reinitialize failed: {state.why}", "operation_failed")
+        found = own_status(self.node).operation(started.id)
+        if found and found.outcome == FAILED:
+            return text_response(503, found.step, "operation_failed")
+        return text_response(200, "reinitialize started")
 
 
 def is_restart_due(node: Node) -> bool:

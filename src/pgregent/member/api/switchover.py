@@ -10,18 +10,20 @@ from aiohttp import web
 from pgregent.common.client.client import PEER, Client
 from pgregent.common.client.replies import Declined, NotAdmitted
 from pgregent.common.messages.operations import StartSwitchover
+from pgregent.common.messages.progress import Operation, judge_operation
+from pgregent.common.messages.request import Started
+from pgregent.common.messages.status import FAILED, SUCCEEDED
 from pgregent.common.ports.time_limits import time_limit
 from pgregent.core.errors import Refused, Unavailable
 from pgregent.core.events import Event, Switchover
-from pgregent.core.heartbeats.heartbeat import serving
 from pgregent.core.operations.switchover import switchover_refusal
 from pgregent.core.reasons import UNLOGGED_TABLES, code_of
-from pgregent.core.state import State
 from pgregent.core.synchronous.site_problems import site_refusal
+from pgregent.core.types.operation_kinds import SWITCHOVER
 from pgregent.core.types.register import Register
 from pgregent.member.api.body import Body, invalid_value, read_object
-from pgregent.member.api.node import primary_record
-from pgregent.member.api.polling import polls
+from pgregent.member.api.node import Node
+from pgregent.member.api.polling import STATUS_POLL_S, polls
 from pgregent.member.api.responses import Rejected, text_errors, text_response
 from pgregent.member.api.schedule import (
     ScheduledSwitchover,
@@ -29,6 +31,7 @@ from pgregent.member.api.schedule import (
     parse_scheduled_time,
 )
 from pgregent.member.api.server import with_slash
+from pgregent.member.api.status import own_status
 
 WAIT_S = 20.0
 """Seconds that a request waits for the new primary, as in Patroni."""
@@ -74,27 +77,34 @@ def parse_request(body: dict[str, Any], action: str) -> SwitchoverRequest:
 class SwitchoverService:
     """Checks, starts and schedules switchovers. `post` sends an event to this member's core."""
 
-    state: State
+    node: Node
     post: Callable[[Event], None]
     forward_to_primary: ForwardToPrimary
     store: SwitchoverSchedule
     wait_for_cache: Callable[[Switchover], Awaitable[None]] | None = None
     warm_standby: Callable[[], str] = str
 
-    async def start(self, event: Switchover) -> None:
+    async def start(self, event: Switchover) -> Started:
         """Start a switchover from this member. Raises Refused."""
-        if refusal := switchover_refusal(self.state, event):
+        if refusal := switchover_refusal(self.node.state, event):
             raise Refused(refusal)
-        operations = self.state.operations
+        switchover = _operation_of(self.node.state.me.name, event)
+        with self.node.operations.starting(switchover) as started:
+            await self._post_and_await_search(replace(event, preferred=self.warm_standby()))
+        return started
+
+    async def _post_and_await_search(self, event: Switchover) -> None:
+        """Post the event. Raises Refused if the core then finds unlogged tables."""
+        operations = self.node.state.operations
         ended = operations.last.switchovers
-        self.post(replace(event, preferred=self.warm_standby()))
+        self.post(event)
         async for _ in polls(_SEARCH_S):
             if operations.last.switchovers > ended:
                 if code_of(operations.last.switchover_failure) == UNLOGGED_TABLES:
                     raise Refused(operations.last.switchover_failure)
                 return
             is_checked = operations.switchover is not None and operations.switchover.is_checked
-            if is_checked or not self.state.is_primary:
+            if is_checked or not self.node.state.is_primary:
                 return
 
     def routes(self) -> list[web.RouteDef]:
@@ -130,22 +140,23 @@ class SwitchoverService:
         skips = _flag(body, "skip_warmup", default=action == "failover")
         if self.wait_for_cache is not None and not skips:
             await self.wait_for_cache(event)
-        ended = self.state.operations.last.switchovers
         try:
             await self._start_on_primary(register, event)
         except Refused as refused:
             return text_response(412, f"{wanted.action} is not possible: {refused}", refused.code)
         except Unavailable as unavailable:
             return text_response(503, f"{wanted.action} is not possible: {unavailable}")
-        return await self._wait_for_outcome(register, wanted, ended)
+        # As in Patroni, another new primary than the candidate is no failure.
+        operation = _operation_of(register.primary.name, replace(event, candidate=""))
+        return await self._wait_for_outcome(operation, wanted)
 
     async def schedule(self, wanted: SwitchoverRequest, scheduled_at: object) -> None:
         """Schedule the switchover. Whether it is possible is checked only when it is due. Raises
         Rejected, Unavailable."""
-        if self.state.settings.paused:
+        if self.node.state.settings.paused:
             raise Rejected(400, "Can't schedule switchover in the paused state", "paused")
         at = parse_scheduled_time(scheduled_at, "switchover")
-        register = self.state.register
+        register = self.node.state.register
         primary = register.primary.name if register and _has_leader(register) else "nobody"
         if wanted.leader != primary:
             raise _leader_mismatch(primary)
@@ -169,8 +180,8 @@ class SwitchoverService:
 
     def _check(self, wanted: SwitchoverRequest) -> Register:
         """Return the register whose primary has to decide about the request. Raises Rejected."""
-        state = self.state
-        register = self.state.register
+        state = self.node.state
+        register = state.register
         impossible = f"{wanted.action} is not possible"
         if register is None or not _has_leader(register) or register.electing:
             raise Rejected(412, f"{impossible}: there is no primary: {state.why}", "no_primary")
@@ -187,57 +198,44 @@ class SwitchoverService:
         return register
 
     def _check_site(self, wanted: SwitchoverRequest) -> None:
-        if why := site_refusal(self.state, wanted.site):
+        if why := site_refusal(self.node.state, wanted.site):
             raise Rejected(412, f"{wanted.action} is not possible: {why}", "unknown_site")
 
     async def _start_on_primary(self, register: Register, event: Switchover) -> None:
-        if register.primary.name == self.state.me.name:
+        if register.primary.name == self.node.state.me.name:
             await self.start(event)
             return
         name = register.primary.name
-        peer = self.state.peers.get(name)
+        peer = self.node.state.peers.get(name)
         if peer is None or peer.record is None:
             raise Unavailable("peer", f"the address of {name} is not known yet")
         await self.forward_to_primary(peer.record.api_url, event)
 
     async def _wait_for_outcome(
-        self, before: Register, wanted: SwitchoverRequest, ended: int
+        self, operation: Operation, wanted: SwitchoverRequest
     ) -> web.Response:
-        """Wait for the new primary and return the response. `ended` is the number of switchovers
-        that had ended on this member before the request."""
-        state = self.state
+        """Wait for the new primary, and return the response."""
         action = wanted.action.title()
-        stopped = False
-        async for _ in polls(time_limit(WAIT_S)):
-            serves = self._register_if_serving()
-            if serves is None:
-                stopped = True
-            elif serves.term > before.term or (
-                serves.is_standby_cluster and serves.primary != before.primary
-            ):
-                return _success_response(wanted, serves.primary.name)
-            elif stopped or state.operations.last.switchovers > ended:
-                why = (
-                    state.operations.last.switchover_failure
-                    if state.operations.last.switchovers > ended
-                    else state.why
-                )
-                return text_response(503, f"{action} failed: {why}", "operation_failed")
-        why = f"{action} status unknown after {time_limit(WAIT_S):g} seconds: {state.why}"
+        has_stopped = False
+        async for _ in polls(time_limit(WAIT_S), STATUS_POLL_S):
+            status = own_status(self.node)
+            found = judge_operation(operation, status, has_begun=True)
+            if found.outcome == SUCCEEDED:
+                return _success_response(wanted, str(status.leader))
+            if found.outcome == FAILED:
+                return text_response(503, f"{action} failed: {found.step}", "operation_failed")
+            # A standby does not learn that the primary has given up, but sees it serve again.
+            if has_stopped and status.serving and status.term == operation.term:
+                return text_response(503, f"{action} failed: {status.why}", "operation_failed")
+            has_stopped = has_stopped or not status.serving
+        why = f"{action} status unknown after {time_limit(WAIT_S):g} seconds: {self.node.state.why}"
         return text_response(503, why, "timed_out")
 
-    def _register_if_serving(self) -> Register | None:
-        """Return the register if its primary accepts writes, or if this is a standby cluster."""
-        state = self.state
-        register = self.state.register
-        if register is None or register.electing:
-            return None
-        if register.is_standby_cluster:
-            return register
-        if state.is_primary:
-            return register if serving(state) else None
-        record = primary_record(state)
-        return register if record is not None and record.serving else None
+
+def _operation_of(leader: str, event: Switchover) -> Operation:
+    return Operation(
+        kind=SWITCHOVER, member=leader, term=event.term, other=event.candidate, site=event.site
+    )
 
 
 async def forward_switchover(client: Client, api_url: str, event: Switchover) -> None:

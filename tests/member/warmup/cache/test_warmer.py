@@ -511,7 +511,7 @@ class Cluster:
             posted.append(event)
             self.state.operations.last.switchovers += 1
 
-        service = SwitchoverService(self.state, post, None, None, None, warm_standby)
+        service = SwitchoverService(node(self.state), post, None, None, None, warm_standby)
         await service.start(Switchover(term=3))
         return candidate(self.state, posted[0]).incarnation.name
 

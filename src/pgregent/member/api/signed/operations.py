@@ -37,7 +37,6 @@ from pgregent.core.events import (
 )
 from pgregent.core.operations.accepted_loss import loss_refusal
 from pgregent.core.operations.removal import removal_refusal
-from pgregent.core.types.operation_kinds import REINIT, RESTART
 from pgregent.member.api.node import Node
 from pgregent.member.api.restart import RestartService
 from pgregent.member.api.signed.route import Served, signed_route
@@ -85,9 +84,7 @@ class SignedOperations:
             empties_unlogged=request.empty_unlogged_tables,
             site="" if request.candidate else request.site,
         )
-        switchover = Operation.of_switchover(self.node.state.me.name, request)
-        with self.node.operations.starting(switchover) as started:
-            await self.switchovers.start(event)
+        started = await self.switchovers.start(event)
         return SwitchoverStarted(id=started.id, switchovers_ended=ended)
 
     async def _expect_restart(self, request: ExpectRestart) -> Started:
@@ -108,17 +105,15 @@ class SignedOperations:
             await self.restarts.require_return(request.accepted)
         self._require_current(request.confirmed)
         require_same_run(self.node.state, request.started_at)
-        with self.node.operations.starting(self._operation(RESTART)) as started:
-            self.restarts.restart(ends_sessions=request.terminate)
-        return started
+        return self.restarts.restart(ends_sessions=request.terminate)
 
     async def _reinitialize(self, request: ReinitializeMember) -> Started:
         self._require_current(request.confirmed)
         if request.incarnation != self.node.state.me.id:
             raise Refused("the member has been recloned in the meantime", "state_changed")
-        with self.node.operations.starting(self._operation(REINIT)) as started:
-            self.restarts.reinitialize(from_leader=request.from_leader, in_place=request.in_place)
-        return started
+        return self.restarts.reinitialize(
+            from_leader=request.from_leader, in_place=request.in_place
+        )
 
     async def _schedule_restart(self, request: ScheduleRestart) -> Scheduled:
         self._require_current(request.confirmed)
