@@ -16,6 +16,7 @@ from pgregent.operations.doctor.probe_results import Probes
 from pgregent.operations.doctor.probes import databases
 from pgregent.operations.doctor.probes.rotation import Rotation
 from tests.operations.upgrade.check.examples import config_of, run
+from tests.rigs.api.statuses import status_with
 from tests.rigs.cluster.plain import PlainCluster
 
 pytestmark = pytest.mark.postgresql(14)
@@ -36,7 +37,7 @@ async def test_runs_reach_all_databases_and_only_a_faulty_one_must_not_wait(
 
     def severities(unchecked: list[Unchecked]) -> list[str]:
         probes = {"n1": Probes(unchecked=tuple(unchecked))}
-        cluster = replace(Cluster({}, None, {}, {}, {}), probes=probes)
+        cluster = replace(Cluster(status_with(), None, {}, {}, {}), probes=probes)
         return [one.severity for one in check_completeness(cluster)]
 
     with PlainCluster(bin_dir, 1, {"fsync": "off"}, segment_mb=1) as plain:

@@ -19,6 +19,8 @@ import psycopg
 import pytest
 
 from pgregent.common.adapters.faults import frozen
+from pgregent.common.messages.json_format import read_answer
+from pgregent.common.messages.status import Status
 from pgregent.member.agent.settings import build_server_config
 from pgregent.member.api.access import Access
 from pgregent.member.config.load import load
@@ -114,7 +116,7 @@ def test_each_agent_lists_its_background_work(cluster: Cluster) -> None:
 def test_a_server_that_is_older_than_its_programs(cluster: Cluster) -> None:
     name = cluster.primary()
     loaded = load(cluster.dir / "nodes" / name / "agent.yml", {})
-    config, own = loaded.config, cluster.status(name)
+    config, own = loaded.config, read_answer(Status, cluster.status(name))
     server = build_server_config(config, config.bootstrap.dcs, bin_dir_of(18), None)
     access = Access(config.restapi, list)
     state = members.primary()
