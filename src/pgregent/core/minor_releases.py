@@ -14,11 +14,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pgregent.core.reasons import Reason
-from pgregent.core.state import State
 from pgregent.core.types.observation import PgState, Problem
 from pgregent.core.types.problem_kinds import POSTGRES_TOO_OLD
 from pgregent.core.types.record import Record
 from pgregent.core.types.register import Register
+lazy from pgregent.core.state import State
 
 FORMAT_CHANGES = (140025, 150020, 160016, 170012, 180007)
 """The releases that store data differently from their predecessors."""
